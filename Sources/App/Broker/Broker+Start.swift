@@ -37,6 +37,9 @@ extension Broker {
         completion: @escaping @Sendable (StartFailure?) -> Void
     ) throws(StartFailure) -> Broker {
         for warning in configuration.warnings { logger.warning("configuration", message: warning) }
+        if let problem = MessageSizeLimits.memoryProblem(of: configuration, memoryBytes: environment.memoryBytes) {
+            throw .refused(problem)
+        }
         let networks = try ListenerNetworks(environment, node: configuration, logger: logger)
         let opened = try OpenedDirectories(environment, node: configuration, logger: logger, progress: progress)
         let auditFile = AuditFile(environment, configuration: configuration, logger: logger)

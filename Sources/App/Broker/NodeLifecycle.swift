@@ -165,7 +165,8 @@ final class NodeLifecycle {
             $0.rack = registrationInfo.rack
             $0.logDirs = registrationInfo.directories
             $0.previousBrokerEpoch = registrationInfo.previousEpoch
-            $0.features = SupportedFeatures.registered(hasBucket: node.hasBucket)
+            $0.features =
+                SupportedFeatures.registered(hasBucket: node.hasBucket) + SupportedFeatures.messageSize(of: node)
         }
         controllerClient.send(request, deadline: max(startDeadline, loop.now + .seconds(1))) { result in
             if case .registering = self.state { self.handleRegistrationResponse(result) }

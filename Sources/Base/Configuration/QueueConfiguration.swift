@@ -16,7 +16,8 @@ package struct QueueConfiguration: Hashable, Sendable {
     /// Settings stored explicitly on a queue's topic so that broker defaults cannot change them. RabbitMQ accepts 16
     /// MiB bodies, and a batch must fit in a segment.
     package static let topicDefaults = [
-        "cleanup.policy": "delete", "compression.type": "uncompressed", "max.message.bytes": "17825792",
+        "cleanup.policy": "delete", "compression.type": "uncompressed",
+        "max.message.bytes": "\(MessageSizeLimits.queueTopicBytes)",
         "message.timestamp.type": "LogAppendTime", "retention.bytes": "-1", "retention.ms": "-1",
         "segment.bytes": "33554432",
     ]

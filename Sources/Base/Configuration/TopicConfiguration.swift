@@ -16,6 +16,9 @@ package struct TopicConfiguration: Hashable, Sendable {
     /// Whether old records are deleted by age and size.
     package var hasDeletePolicy = true
     package var maxMessageBytes = 1_048_588
+    /// Whether a batch may exceed `segmentBytes`, and then gets a segment of its own. Queues that accept large messages
+    /// keep their small segments, because disk space is freed a segment at a time.
+    package var allowsBatchesAboveSegmentSize = false
     package var usesLogAppendTime = false
     package var maxTimestampBefore: Int64 = .max
     package var maxTimestampAfter: Int64 = 3_600_000
@@ -76,6 +79,7 @@ package struct TopicConfiguration: Hashable, Sendable {
         isCompacted = policy.contains("compact") && tiering == nil
         hasDeletePolicy = policy.contains("delete")
         maxMessageBytes = layers[TopicKeys.maxMessageBytes]
+        allowsBatchesAboveSegmentSize = MessageSizeLimits.raisedLimit(ofTopic: topic, node: node) != nil
         usesLogAppendTime = layers[TopicKeys.messageTimestampType] == "LogAppendTime"
         maxTimestampBefore = Int64(layers[TopicKeys.messageTimestampBeforeMaxMs])
         maxTimestampAfter = Int64(layers[TopicKeys.messageTimestampAfterMaxMs])
@@ -149,7 +153,11 @@ package struct TopicLayers: Sendable {
     /// Returns the values of `key` in all layers, the effective one first, as DescribeConfigs lists them.
     package func allValues(_ key: String) -> [LayerValue] {
         var found: [LayerValue] = []
-        if let value = topic[key] { found.append(LayerValue(name: key, value: value, source: .topic)) }
+        if let value = topic[key] {
+            let raised =
+                key == TopicKeys.maxMessageBytes.name ? MessageSizeLimits.raisedLimit(ofTopic: topic, node: node) : nil
+            found.append(LayerValue(name: key, value: raised?.description ?? value, source: .topic))
+        }
         let synonyms = topicSynonyms[key] ?? []
         for (index, synonym) in synonyms.enumerated() {
             if let value = brokerDynamic[synonym] {

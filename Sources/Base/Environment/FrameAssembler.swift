@@ -37,7 +37,7 @@ package struct FrameAssembler: ~Copyable {
     /// The size of a preallocated buffer, unless a single frame is larger.
     private static let preallocationBytes = 256 << 10
 
-    private let maxLength: Int
+    package var maxLength: Int
     private let buffers: BufferPool
     /// The size of the last complete frame, length field included.
     private var lastFrameBytes = 0

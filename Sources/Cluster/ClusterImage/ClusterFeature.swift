@@ -158,6 +158,9 @@ extension BrokerImage {
     /// The feature that a broker registers if it is configured for object storage.
     package static let bucketFeature = "martlet.bucket"
 
+    /// The feature that a broker registers if its AMQP message size limit is raised. The level is that limit in MiB.
+    package static let messageSizeFeature = "martlet.amqp.message.mib"
+
     /// Whether the broker is configured for object storage. Older releases do not report this and are assumed to be.
     package var hasBucket: Bool { features[BrokerImage.bucketFeature] != nil || !supports(.bucketWriters) }
 

@@ -2,7 +2,7 @@
 
 package import Basics
 package import ClusterImage
-import Configuration
+package import Configuration
 package import KafkaProtocol
 
 /// The features that this release supports, with their levels and the initial level of a new cluster.
@@ -25,6 +25,13 @@ package enum SupportedFeatures {
                 Feature(name: BrokerImage.queuesFeature, levels: 0...1),
                 Feature(name: ClusterFeature.levelName, levels: 0...ClusterFeature.latestLevel),
             ] + (hasBucket ? [Feature(name: BrokerImage.bucketFeature, levels: 0...1)] : [])
+    }
+
+    /// Announces a raised `martlet.amqp.message.max.bytes`, rounded up to whole MiB.
+    package static func messageSize<Feature: FeatureFields>(of node: NodeConfiguration) -> [Feature] {
+        let bytes = node[BrokerKeys.amqpMessageMaxBytes]
+        guard bytes > MessageSizeLimits.defaultBodyBytes else { return [] }
+        return [Feature(name: BrokerImage.messageSizeFeature, levels: 0...Int16(clamping: ((bytes - 1) >> 20) + 1))]
     }
 
     /// The feature levels of a new cluster. The level of `kraft.version` is in a control record.

@@ -32,7 +32,9 @@ extension BrokerPeers {
     ) {
         var request = WriteShareGroupStateRequest()
         request.mail = payload
-        send(broker, request: request, lane: .queues, timeout: timeout) { completion($0?.receipt) }
+        send(broker, request: request, lane: .queues, timeout: timeout + transferTime(of: payload)) {
+            completion($0?.receipt)
+        }
     }
 
     /// Reports the reply code, or nil if the broker did not respond.
@@ -42,6 +44,11 @@ extension BrokerPeers {
     ) {
         var request = WriteShareGroupStateRequest()
         request.delays = payload
-        send(broker, request: request, lane: lane, timeout: timeout) { completion($0?.delays) }
+        send(broker, request: request, lane: lane, timeout: timeout + transferTime(of: payload)) {
+            completion($0?.delays)
+        }
     }
+
+    /// One second per 8 MiB. Without it, a large message on a slow network would time out on every attempt.
+    private func transferTime(of payload: ByteSlice) -> Duration { .seconds(payload.count / (8 << 20)) }
 }

@@ -68,6 +68,8 @@ final class AmqpEngine {
     var diskAlarms: Set<Uuid> = []
     /// A running count of routing work.
     var routingSteps = 0
+    /// The largest message body that clients may publish now. Stored messages may be larger.
+    private(set) var maxMessageBytes = MessageSizeLimits.defaultBodyBytes
     /// Management API requests in progress.
     var activeApiCallCount = 0
     private(set) var meters: [AmqpSample.Event: Meter] = [:]
@@ -251,6 +253,7 @@ final class AmqpEngine {
         if wasFenced || !changes.queues.isEmpty && !hasControllerSession, !node.isStopping {
             closeConnectionsWithLostState(wasFenced: wasFenced, changed: changes.queues)
         }
+        maxMessageBytes = resolveMaxMessageBytes()
         peerTransport.updateView()
         for id in changes.queues.sorted() {
             if table.queues[id] == nil {

@@ -17,6 +17,8 @@ final class AmqpSession: Session {
     private static let handshakeTimeout = Duration.seconds(10)
     /// Time for the client to send close-ok and read the remaining output.
     private static let closeTimeout = Duration.seconds(3)
+    /// Time for the client to close its socket after the broker's close-ok. RabbitMQ waits as long.
+    private static let disconnectTimeout = Duration.seconds(30)
     /// Limit on unhandled command bytes. One queue needs a batch in flight plus the next; several queues need more to
     /// fill their batches.
     private static let maxUnhandledBytes = (singleQueue: 448 << 10, multipleQueues: 1 << 20)
@@ -39,8 +41,11 @@ final class AmqpSession: Session {
     let transport: any Transport
     private var state = State.awaitingHeader([])
     private var handshake: Handshake
-    private var frames = FrameReader(maxFrameSize: Handshake.minFrameSize)
-    private var assembler = CommandAssembler()
+    private var frames = FrameReader(maxFrameSize: Handshake.initialFrameSize)
+    private var assembler: CommandAssembler
+    private let traffic = SocketTraffic()
+    /// The client has sent connection.close, so its later frames are ignored.
+    private var hasReceivedClose = false
     /// Command bytes that the engine has not handled yet. They count against the loop's request memory.
     private var unhandledBytes = 0
     /// Bytes of incomplete commands, as last reported to the connection.
@@ -60,7 +65,11 @@ final class AmqpSession: Session {
         self.server = server
         transport = connection.transport
         let source = AuditSource(host: connection.transport.remoteAddress.host, listener: connection.listener.name)
-        handshake = Handshake(Accounts(server.replicas), auditLog: server.node.audit, source: source)
+        let configuration = server.node.configuration
+        handshake = Handshake(
+            Accounts(server.replicas), auditLog: server.node.audit, source: source,
+            maxChannels: UInt16(clamping: configuration[BrokerKeys.amqpChannelMax]))
+        assembler = CommandAssembler(maxBodyBytes: configuration[BrokerKeys.amqpMessageMaxBytes])
         setTimer(AmqpSession.handshakeTimeout) { $0.connection.close("the AMQP handshake timed out") }
     }
 
@@ -79,6 +88,7 @@ final class AmqpSession: Session {
 
     func received(_ bytes: ByteSlice, isInTarget: Bool) {
         connection.countReceived(bytes.count, at: loop.now)
+        traffic.countReceived(bytes.count, at: loop.now)
         missedHeartbeatCount = 0
         var rest = bytes
         readProtocolHeader(&rest)
@@ -116,7 +126,7 @@ final class AmqpSession: Session {
             state = .awaitingHeader(header)
             return
         }
-        guard header == Frame.protocolHeader.array else {
+        guard header == Frame.protocolHeader.array || header == Frame.legacyProtocolHeader else {
             log("a client sent an unsupported protocol header to the AMQP listener; expected AMQP 0-9-1 without TLS")
             send([.bytes(Frame.protocolHeader)])
             return closeAfterSending()
@@ -135,17 +145,21 @@ final class AmqpSession: Session {
             guard frame.kind == .method, frame.channel == 0, let method = try? ClientMethod(frame.payload) else {
                 return nil
             }
-            if case .close = method.kind { send([.bytes(Frame.method(method.responseId, on: 0))]) }
-            if method.id == .connectionClose || method.id == .connectionCloseOk {
-                closeAfterSending()
+            if method.id == .connectionCloseOk { closeAfterSending() }
+            if method.id == .connectionClose, !exchange(&hasReceivedClose, with: true) {
+                send([.bytes(Frame.method(method.responseId, on: 0))])
             }
             return nil
         }
+        guard !hasReceivedClose else { return nil }
         guard handshake.isComplete || frame.channel == 0 && frame.kind != .contentHeader else {
             throw AmqpError(.unexpectedFrame, explanation: "received a channel frame before the connection was open")
         }
         guard let command = try assembler.add(frame) else { return nil }
-        guard case .handshake = state else { return command }
+        guard case .handshake = state else {
+            hasReceivedClose = command.channel == 0 && command.method.id == .connectionClose
+            return command
+        }
         switch try handshake.handle(command) {
         case .send(let response):
             if handshake.isComplete, server.node.sessionEnd <= loop.now {
@@ -202,7 +216,7 @@ final class AmqpSession: Session {
             peer: transport.remoteAddress, local: transport.localAddress,
             isEncrypted: connection.listener.name != "AMQP",
             mechanism: handshake.mechanism, heartbeatSeconds: Int(handshake.heartbeat.components.seconds),
-            properties: handshake.properties, connectedAt: server.node.wallClock)
+            properties: handshake.properties, connectedAt: server.node.wallClock, traffic: traffic)
         let id = connection.number
         let session = Confined(self, to: loop)
         server.post { [parameters] engine in
@@ -256,7 +270,7 @@ final class AmqpSession: Session {
         unreportedBytes += output.chunks.reduce(0) { $0 + $1.count }
         send(output.chunks)
         switch output.end {
-        case .closed: closeAfterSending()
+        case .closed: discardInput(in: .closed, for: AmqpSession.disconnectTimeout)
         case .failed(let error): fail(error)
         case nil: sent()
         }
@@ -265,7 +279,9 @@ final class AmqpSession: Session {
 
     private func send(_ chunks: [Outgoing]) {
         guard !chunks.isEmpty, !connection.isClosed else { return }
-        connection.countSent(chunks.reduce(0) { $0 + $1.count }, at: loop.now)
+        let byteCount = chunks.reduce(0) { $0 + $1.count }
+        connection.countSent(byteCount, at: loop.now)
+        traffic.countSent(byteCount, at: loop.now)
         hasSent = true
         transport.send(chunks)
     }
@@ -313,17 +329,24 @@ final class AmqpSession: Session {
             atMostEvery: .seconds(10))
     }
 
-    /// Sends connection.close if the client can handle it at this stage, and waits for close-ok if `awaitsResponse`.
-    /// Otherwise closes the socket once its output is sent.
+    /// Sends connection.close if the client can handle it at this stage, and otherwise just closes the socket. Unless
+    /// `awaitsResponse` is set, the client's close-ok is discarded with its other input.
     private func fail(_ error: AmqpError, awaitsResponse: Bool = true) {
         if case .closing = state { return closeAfterSending() }
         guard readsFrames else { return }
         log("closed an AMQP connection", fields: [("reason", handshake.refusalReason ?? error.text)])
         if handshake.acceptsClose { send([.bytes(Frame.close(error, on: 0))]) }
-        guard handshake.acceptsClose, awaitsResponse, !connection.isClosed else { return closeAfterSending() }
-        detachFromEngine(.closing)
+        guard handshake.acceptsClose else { return closeAfterSending() }
+        discardInput(in: awaitsResponse ? .closing : .closed, for: AmqpSession.closeTimeout)
+    }
+
+    /// Keeps reading until the client closes the connection. Closing a socket that still receives data resets it, which
+    /// fails the client's writes before it has read the broker's last frame.
+    private func discardInput(in next: State, for timeout: Duration) {
+        guard !connection.isClosed else { return }
+        detachFromEngine(next, timeout: timeout)
         isBlocked = false
-        assembler = CommandAssembler()
+        assembler.discardIncomplete()
         connection.memory.release(exchange(&unhandledBytes, with: 0))
         forward([])
     }
@@ -334,10 +357,10 @@ final class AmqpSession: Session {
         transport.closeAfterSending()
     }
 
-    private func detachFromEngine(_ next: State) {
+    private func detachFromEngine(_ next: State, timeout: Duration = AmqpSession.closeTimeout) {
         if case .open = state { postToEngine { $0.end() } }
         state = next
-        setTimer(AmqpSession.closeTimeout) {
+        setTimer(timeout) {
             $0.connection.close("timed out waiting for the AMQP client to close the connection")
         }
     }

@@ -23,6 +23,8 @@ import Tiering
 /// Limits from the node's configuration.
 package struct Limits: Sendable {
     let maxRequestBytes: Int
+    /// Requests from other brokers carry whole AMQP messages, which may exceed `socket.request.max.bytes`.
+    let maxBrokerRequestBytes: Int
     let maxRequestsPerConnection: Int
     package let maxFetchBytes: Int
     let maxFetchSessions: Int
@@ -31,6 +33,7 @@ package struct Limits: Sendable {
     /// `memory` is the number of bytes that the process may use.
     init(_ node: NodeConfiguration, memory: Int) {
         maxRequestBytes = min(node[BrokerKeys.socketRequestMaxBytes], memory / 2)
+        maxBrokerRequestBytes = max(maxRequestBytes, min(MessageSizeLimits.interBrokerBytes, memory / 2))
         maxRequestsPerConnection = node[BrokerKeys.queuedMaxRequests]
         maxFetchBytes = node[BrokerKeys.fetchMaxBytes]
         maxFetchSessions = node[BrokerKeys.maxIncrementalFetchSessionCacheSlots]

@@ -218,7 +218,8 @@ package struct ProduceBatchValidator {
 
     private func checkSize(_ count: Int) throws(InvalidBatchError) {
         if count > topic.configuration.maxMessageBytes, !isFromDelayLog { throw InvalidBatchError(kind: .tooLarge) }
-        if count > topic.configuration.segmentBytes, !isFromDelayLog {
+        if count > topic.configuration.segmentBytes, !isFromDelayLog, !topic.configuration.allowsBatchesAboveSegmentSize
+        {
             throw InvalidBatchError(kind: .largerThanSegment)
         }
     }

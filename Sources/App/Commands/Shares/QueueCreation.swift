@@ -158,7 +158,8 @@ struct QueueCreation {
         if settings[DeadLetterTopic.nameKey] == deadLetterTopicName {
             try createTopic(topic, settings: topicSettings, validateOnly: true)
             let deadLetterSettings = [
-                DeadLetterTopic.enabledKey: "true", "retention.ms": "-1", "max.message.bytes": "18874368",
+                DeadLetterTopic.enabledKey: "true", "retention.ms": "-1",
+                "max.message.bytes": "\(MessageSizeLimits.deadLetterTopicBytes)",
             ]
             try createTopic(deadLetterTopicName, settings: deadLetterSettings, mayExist: true)
         }

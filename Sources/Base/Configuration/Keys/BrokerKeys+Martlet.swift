@@ -113,6 +113,15 @@ extension BrokerKeys {
     package static let amqpConsumerTimeoutMs = Setting<Int>(
         "martlet.amqp.consumer.timeout.ms", kind: .long, default: "1800000", range: .atLeast(0),
         summary: "How long a delivery can remain unacked before its AMQP channel is closed; 0 disables the timeout.")
+    package static let amqpMessageMaxBytes = Setting<Int>(
+        "martlet.amqp.message.max.bytes", default: "16777216", range: .between(1, 536_870_912),
+        summary: """
+            The largest AMQP message body, for new and existing queues. A value above 16 MiB applies once every \
+            broker has it, and must not exceed an eighth of the node's memory limit.
+            """)
+    package static let amqpChannelMax = Setting<Int>(
+        "martlet.amqp.channel.max", default: "2047", range: .between(0, 65535),
+        summary: "The maximum number of channels on one AMQP connection; 0 means the protocol's limit of 65535.")
     package static let amqpLingerMs = Setting<Int>(
         "martlet.amqp.linger.ms", default: "40", range: .between(0, 1000),
         summary:
@@ -174,6 +183,6 @@ extension BrokerKeys {
         amqpDefaultVhost.key, amqpGuestRemote.key, amqpConsumerTimeoutMs.key, amqpLingerMs.key, memoryBudgetBytes.key,
         amqpQueuesMaxBytes.key,
         managementListener.key, console.key, consoleListener.key, auditLog.key, diskReserveBytes.key,
-        maxOpenSegments.key, diskThrottleBytes.key,
+        maxOpenSegments.key, diskThrottleBytes.key, amqpMessageMaxBytes.key, amqpChannelMax.key,
     ]
 }

@@ -6,9 +6,14 @@ import Basics
 import Bytes
 
 struct Handshake {
-    /// The maximum frame size before tuning, and the lowest value that can be negotiated.
-    static let minFrameSize = 8192
-    private static let proposedLimits = (channels: UInt16(2047), frame: UInt32(131_072), heartbeat: UInt16(60))
+    /// The RabbitMQ version that the broker reports. Frameworks such as NServiceBus refuse to start below a minimum.
+    static let emulatedVersion = "4.2.5"
+    /// The maximum frame size before tuning.
+    static let initialFrameSize = 8192
+    /// The lowest `frame_max` that the specification allows.
+    private static let minFrameSize = 4096
+    static let maxFrameSize = 131_072
+    private static let proposedHeartbeatSeconds: UInt16 = 60
     private static let capabilities: [ShortString] = [
         "publisher_confirms", "exchange_exchange_bindings", "basic.nack", "consumer_cancel_notify",
         "connection.blocked",
@@ -31,12 +36,14 @@ struct Handshake {
     private let accounts: Accounts
     private let auditLog: AuditLog
     private var source: AuditSource
+    /// The proposed `channel_max`.
+    private let maxChannels: UInt16
     /// The user name that the client has sent, before it is checked.
     private var claimedUser: ShortString = ""
     private(set) var mechanism: ShortString = ""
     /// A summary of the client properties.
     private(set) var properties: FieldTable = [:]
-    private(set) var parameters = ConnectionParameters(maxFrameSize: Handshake.minFrameSize)
+    private(set) var parameters = ConnectionParameters(maxFrameSize: Handshake.initialFrameSize)
     private(set) var heartbeat = Duration.zero
     private(set) var software: ClientSoftware?
     /// Whether the client can handle connection.close at this stage. Otherwise the socket is just closed.
@@ -44,10 +51,11 @@ struct Handshake {
     /// Why access was refused. Logged, but not sent to the client.
     private(set) var refusalReason: String?
 
-    init(_ accounts: Accounts, auditLog: AuditLog, source: AuditSource) {
+    init(_ accounts: Accounts, auditLog: AuditLog, source: AuditSource, maxChannels: UInt16) {
         self.accounts = accounts
         self.auditLog = auditLog
         self.source = source
+        self.maxChannels = maxChannels
     }
 
     var isComplete: Bool { expected == .nothing }
@@ -57,8 +65,8 @@ struct Handshake {
         Frame.method(.connectionStart, on: 0) {
             $0.write([0, 9])
             $0.write(table: [
-                "product": .text("Martlet"), "version": .text(programVersion), "platform": .text("Swift"),
-                "cluster_name": .text(cluster),
+                "product": .text("Martlet"), "version": .text(emulatedVersion), "platform": .text("Swift"),
+                "product_version": .text(programVersion), "cluster_name": .text(cluster),
                 "capabilities": .table(FieldTable(capabilities.map { FieldTable.Field(name: $0, value: .bool(true)) })),
             ])
             $0.write(longString: Array(("PLAIN AMQPLAIN ANONYMOUS" + (hasCertificate ? " EXTERNAL" : "")).utf8))
@@ -76,19 +84,19 @@ struct Handshake {
             if case .password(let user, _) = credentials { claimedUser = user }
             return .authenticate(credentials)
         case (.limits, .tuneOk(let channels, let frame, let seconds), 0):
-            guard (1...Handshake.proposedLimits.channels).contains(channels),
-                (Handshake.minFrameSize...Int(Handshake.proposedLimits.frame)).contains(Int(frame))
+            guard Handshake.channelCount(channels) <= Handshake.channelCount(maxChannels),
+                (Handshake.minFrameSize...Handshake.maxFrameSize).contains(Int(frame))
             else {
                 throw AmqpError(
                     .notAllowed,
                     explanation:
                         """
                         the client requested channel_max \(channels) and frame_max \(frame); channel_max must be \
-                        1 to \(Handshake.proposedLimits.channels) and frame_max must be \(Handshake.minFrameSize) \
-                        to \(Handshake.proposedLimits.frame)
+                        1 to \(Handshake.channelCount(maxChannels)) (martlet.amqp.channel.max) and frame_max must be \
+                        \(Handshake.minFrameSize) to \(Handshake.maxFrameSize)
                         """)
             }
-            parameters.maxChannels = Int(channels)
+            parameters.maxChannels = Handshake.channelCount(channels)
             parameters.maxFrameSize = Int(frame)
             heartbeat = .seconds(Int(seconds))
             expected = .virtualHost
@@ -111,6 +119,9 @@ struct Handshake {
                 command.method.id)
         }
     }
+
+    /// A `channel_max` of 0 allows every channel number.
+    private static func channelCount(_ channelMax: UInt16) -> Int { Int(channelMax == 0 ? UInt16.max : channelMax) }
 
     private mutating func read(_ properties: FieldTable) {
         func has(_ capability: ShortString) -> Bool {
@@ -138,9 +149,9 @@ struct Handshake {
         parameters.audit = AmqpAudit(log: auditLog, user: user, source: source)
         parameters.isImpersonator = accounts.tags(of: user).contains("impersonator")
         return Frame.method(.connectionTune, on: 0) {
-            $0.writeInteger(Handshake.proposedLimits.channels)
-            $0.writeInteger(Handshake.proposedLimits.frame)
-            $0.writeInteger(Handshake.proposedLimits.heartbeat)
+            $0.writeInteger(maxChannels)
+            $0.writeInteger(UInt32(clamping: Handshake.maxFrameSize))
+            $0.writeInteger(Handshake.proposedHeartbeatSeconds)
         }
     }
 

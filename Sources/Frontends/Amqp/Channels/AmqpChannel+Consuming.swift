@@ -134,7 +134,7 @@ extension AmqpChannel {
                 return consumer.handle.settle(entry.id, consumer: consumer.options.id, disposition: .acknowledged)
             }
         }
-        guard consumer.needsAcknowledgements, !isBelowGlobalPrefetch else { return deliver(entry, to: consumer) }
+        guard !isBelowGlobalPrefetch else { return deliver(entry, to: consumer) }
         parkedDeliveries.append((entry, consumer))
         client.countParked(entry.message.memoryBytes)
     }

@@ -115,11 +115,10 @@ extension AmqpChannel {
         }
         switch content {
         case nil: preconditionFailure("a publish command must have content")
-        case .tooLarge(let size):
-            throw AmqpError(
-                .preconditionFailed,
-                explanation: "message size \(size) is larger than configured max size \(CommandAssembler.maxBodyBytes)")
+        case .tooLarge(let size): throw engine.refuseMessage(ofSize: size)
         case .message(let original, let body):
+            guard body.count <= engine.maxMessageBytes else { throw engine.refuseMessage(ofSize: UInt64(body.count)) }
+            guard Message.canBePublished(properties: original.encoded) else { throw Message.propertiesTooLarge }
             var properties = try validatedProperties(original)
             var keys = [publication.key]
             var bccKeys: [ShortString] = []

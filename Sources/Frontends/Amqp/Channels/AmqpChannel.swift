@@ -116,6 +116,7 @@ final class AmqpChannel {
         case .get(let name, let needsAcknowledgement):
             try get(from: name, needsAcknowledgement: needsAcknowledgement, method: method)
         case .recover(let requeues): try recover(requeues: requeues, method: method)
+        case .requestAccess: respond(to: method) { $0.writeInteger(UInt16(1)) }
         case .ignored: break
         default: throw AmqpError(.commandInvalid, explanation: "unimplemented method")
         }

@@ -49,6 +49,7 @@ struct ClientOrigin: Sendable {
     let heartbeatSeconds: Int
     let properties: FieldTable
     let connectedAt: Timestamp
+    let traffic: SocketTraffic
 }
 
 /// Output from the engine to a session.
@@ -76,7 +77,9 @@ final class AmqpConnectionState {
     private static let creditPauseBytes = 256 << 10
     /// Command processing pauses at this many unsent bytes. Deliveries alone rarely reach the limit, so a client that
     /// writes before it reads does not deadlock.
-    private static let maxUnsentBytes = 2 * CommandAssembler.maxBodyBytes + (8 << 20)
+    private var maxUnsentBytes: Int { max(40 << 20, 2 * engine.maxMessageBytes + (8 << 20)) }
+    /// Parked bytes at which leaders get no more credit.
+    private static let maxParkedBytes = 16 << 20
     /// Leaders get credit in steps of this size.
     private static let creditStep = 64 << 10
     /// Shorter frames are coalesced, because each chunk has about 150 bytes of overhead.
@@ -133,7 +136,7 @@ final class AmqpConnectionState {
 
     /// Whether a direct reply-to message may be delivered. These bypass credit, so they are dropped while output is
     /// backed up.
-    var canDeliverDirectReply: Bool { unsentBytes < AmqpConnectionState.maxUnsentBytes }
+    var canDeliverDirectReply: Bool { unsentBytes < maxUnsentBytes }
     var sortedChannels: [AmqpChannel] { channels.values.sorted { $0.number < $1.number } }
 
     /// Whether `queue` is an exclusive queue of this connection.
@@ -296,7 +299,7 @@ final class AmqpConnectionState {
 
     private func processCommands() {
         let lastStep = engine.routingSteps + AmqpEngine.routingStepsPerIteration
-        while !isBlocked, !isPostponed, !isClosing, unsentBytes < AmqpConnectionState.maxUnsentBytes,
+        while !isBlocked, !isPostponed, !isClosing, unsentBytes < maxUnsentBytes,
             let command = backlog.first
         {
             guard engine.routingSteps < lastStep else { return postpone() }
@@ -357,6 +360,8 @@ final class AmqpConnectionState {
         case (.updateSecret, 0): send(Frame.method(method.responseId, on: 0))
         case (_, 0): throw AmqpError(.channelError, explanation: "unexpected method in connection state running")
         case (.openChannel, _): try open(number)
+        // Some clients close a channel twice.
+        case (.closeChannel, _) where channels[number] == nil: send(Frame.method(method.responseId, on: number))
         default:
             if let channel = channels[number] { return try channel.handle(command) }
             // Both sides may have closed the channel simultaneously.
@@ -421,7 +426,7 @@ final class AmqpConnectionState {
     /// Returns credit to each leader that is owed at least `minimum` bytes, unless output is backed up.
     private func returnCredit(atLeast minimum: Int) {
         guard
-            unsentBytes < AmqpConnectionState.creditPauseBytes && parkedBytes < CommandAssembler.maxBodyBytes
+            unsentBytes < AmqpConnectionState.creditPauseBytes && parkedBytes < AmqpConnectionState.maxParkedBytes
                 || hasEnded
         else { return }
         for (leader, count) in pendingCredit.filter({ $0.value >= minimum }).sorted(by: { $0.key < $1.key }) {

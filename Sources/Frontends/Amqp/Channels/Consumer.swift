@@ -86,9 +86,10 @@ final class Consumer {
 
     var isStreamConsumer: Bool { handle.queue.declared.kind == .stream }
 
-    /// Recomputes the effective prefetch from the consumer and channel limits.
+    /// Recomputes the effective prefetch from the consumer and channel limits. An auto-ack consumer has no limit of its
+    /// own, but waits while the channel's limit is reached, so that limit also bounds its parked deliveries.
     func applyPrefetch() {
-        options.prefetch = needsAcknowledgements ? [ownPrefetch, channel.prefetch.all].filter { $0 > 0 }.min() ?? 0 : 0
+        options.prefetch = [needsAcknowledgements ? ownPrefetch : 0, channel.prefetch.all].filter { $0 > 0 }.min() ?? 0
     }
 
     func matchesFilter(_ message: Message) -> Bool {

@@ -42,7 +42,7 @@ final class MemoryStore: QueueStore {
     func append(_ batch: ByteSlice, completion: @escaping (QueueAppendResult) -> Void) {
         // Reject the whole batch at about twice the memory budget. Local publishers are blocked much earlier, but
         // remote publishers and dead letters are not.
-        guard engine.messageMemory.used / 2 <= engine.messageMemory.max + CommandAssembler.maxBodyBytes else {
+        guard engine.messageMemory.used / 2 <= engine.messageMemory.max + engine.maxMessageBytes else {
             engine.logger.warning(
                 "connection",
                 message: "rejected AMQP messages: temporary queues use more than twice martlet.amqp.queues.max.bytes",

@@ -189,7 +189,8 @@ extension AmqpConnectionState {
 
     fileprivate var report: FieldTable {
         guard let origin = parameters.origin else { return [:] }
-        return ownerFields + peerFields + [
+        let common = ownerFields + peerFields + origin.traffic.fields(at: engine.loop.now)
+        return common + [
             "name": name, "state": .text(isBlocked ? "blocked" : "running"), "type": .text("network"),
             "protocol": .text("AMQP 0-9-1"),
             "host": .text(origin.local.host), "port": .long(Int(origin.local.port)), "ssl": .bool(origin.isEncrypted),

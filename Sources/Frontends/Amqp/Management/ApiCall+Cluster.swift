@@ -10,7 +10,7 @@ import ReplicaManagement
 
 extension ApiCall {
     /// The RabbitMQ version that Martlet emulates. Tools use it to choose their requests.
-    private static let emulatedVersion = FieldValue.text("4.2.5")
+    private static let emulatedVersion = FieldValue.text(Handshake.emulatedVersion)
 
     private static let unresponsiveNode: FieldTable = [
         "running": .bool(false), "uptime": .long(0), "processors": .long(0), "fd_total": .long(0),

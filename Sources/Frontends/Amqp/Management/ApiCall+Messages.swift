@@ -27,9 +27,7 @@ extension ApiCall {
     private static func publication(_ exchange: ShortString, key: ShortString, properties: Properties, body: [UInt8])
         -> Command
     {
-        let content: Command.Content =
-            body.count > CommandAssembler.maxBodyBytes
-            ? .tooLarge(UInt64(body.count)) : .message(properties, body: ByteSlice(body))
+        let content = Command.Content.message(properties, body: ByteSlice(body))
         return InternalChannel.command(
             .publish(Publication(exchange: exchange, key: key, isMandatory: true, isImmediate: false)), content: content
         )

@@ -10,6 +10,7 @@
 
 import Basics
 import Bytes
+import Configuration
 import Records
 
 final class Message: Sendable {
@@ -27,6 +28,13 @@ final class Message: Sendable {
     private static let republishedHeader = "amqp-republished"
     /// A Kafka record's headers must fit in one frame. Those beyond this size are omitted.
     private static let maxKafkaHeaderBytes = 100_000
+    /// Headers that the broker adds or rewrites after a message is published.
+    private static let brokerHeaderPrefixes = [
+        "x-death", "x-first-death-", "x-last-death-", "x-delivery-count", "x-delay",
+    ]
+    static let propertiesTooLarge = AmqpError(
+        .preconditionFailed,
+        explanation: "message properties and headers must fit in one frame of \(Handshake.maxFrameSize) bytes")
 
     /// The exchange that the message was published to.
     let exchange: ShortString
@@ -97,17 +105,36 @@ final class Message: Sendable {
         }
     }
 
-    /// Decodes a record from the queue `name`. A record with a malformed `amqp` header is treated as a Kafka client's.
+    /// Whether an AMQP client could have sent these properties in one content header. Kafka producers and the management
+    /// API have no frames to limit them. The broker's own additions are not counted, so that dead-lettering never costs
+    /// a message its publisher's headers.
+    static func canBePublished(properties encoded: ByteSlice) -> Bool {
+        let limit = Handshake.maxFrameSize - Frame.contentHeaderPrefixBytes
+        guard encoded.count > limit else { return true }
+        guard encoded.count <= MessageSizeLimits.envelopeBytes, var published = try? Properties(encoded) else {
+            return false
+        }
+        // The broker replaces the direct reply-to pseudo-queue with a longer address.
+        published[.replyTo] = nil
+        let fields = published.headers?.fields ?? []
+        published.headers = FieldTable(fields.filter { !brokerHeaderPrefixes.contains(where: $0.name.hasPrefix) })
+        return published.encoded.count <= limit
+    }
+
+    /// Decodes a record from the queue `name`. A record with a malformed or oversized `amqp` header is treated as a
+    /// Kafka client's.
     static func of(_ record: Record, in name: ShortString) -> Message {
         let body = record.value ?? .empty
-        if let envelopeBytes = envelope(of: record) {
+        if let envelopeBytes = envelope(of: record), envelopeBytes.count <= MessageSizeLimits.envelopeBytes {
             var source = Source.amqp
             var ttl: Int?
             if record.headerCount > 1 {
                 if record.header(republishedHeader) != nil { source = .republished }
                 ttl = record.header(ttlHeader).flatMap { Int(ShortString($0).description) }
             }
-            if let message = Message(envelope: envelopeBytes, body: body, from: source, timeToLive: ttl) {
+            if let message = Message(envelope: envelopeBytes, body: body, from: source, timeToLive: ttl),
+                canBePublished(properties: message.properties)
+            {
                 return message
             }
         }

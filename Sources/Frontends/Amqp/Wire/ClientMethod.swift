@@ -1,6 +1,6 @@
-// Decodes the AMQP 0-9-1 methods that clients send. The class IDs are 10 (connection), 20 (channel), 40 (exchange), 50
-// (queue), 60 (basic), 85 (confirm) and 90 (tx). A declaration's `host` is its virtual host, which the channel fills
-// in.
+// Decodes the AMQP 0-9-1 methods that clients send. The class IDs are 10 (connection), 20 (channel), 30 (access), 40
+// (exchange), 50 (queue), 60 (basic), 85 (confirm) and 90 (tx). A declaration's `host` is its virtual host, which the
+// channel fills in.
 
 package import Bytes
 
@@ -78,6 +78,8 @@ package struct ClientMethod: Sendable {
         case close, closeOk, updateSecret
         case openChannel, closeChannel, closeChannelOk
         case flow(isActive: Bool)
+        /// The obsolete access.request. Its response carries a ticket that grants nothing and is never checked.
+        case requestAccess
         case declareExchange(ExchangeDeclaration)
         case deleteExchange(ShortString, ifUnused: Bool)
         case declareQueue(QueueDeclaration)
@@ -114,7 +116,7 @@ package struct ClientMethod: Sendable {
         do throws(AmqpError) {
             let kind: Kind? =
                 switch id.classId {
-                case 10, 20: try connectionMethod(&reader)
+                case 10, 20, 30: try connectionMethod(&reader)
                 case 40, 50: try definitionMethod(&reader)
                 default: try messageMethod(&reader)
                 }
@@ -144,6 +146,7 @@ package struct ClientMethod: Sendable {
         case (20, 21): .ignored
         case (20, 40): .closeChannel
         case (20, 41): .closeChannelOk
+        case (30, 10): .requestAccess
         default: nil
         }
     }
@@ -159,7 +162,7 @@ package struct ClientMethod: Sendable {
             return .declareExchange(
                 ExchangeDeclaration(
                     name: name, type: type, isPassive: bits[0], isDurable: bits[1], isAutoDelete: bits[2],
-                    isInternal: bits[3], arguments: try reader.table()))
+                    isInternal: bits[3], arguments: try reader.declarationArguments()))
         case (40, 20): return .deleteExchange(name, ifUnused: try bits(&reader, noWaitAt: 1)[0])
         case (40, 30), (40, 40), (50, 20), (50, 50):
             let source = try reader.shortString()
@@ -174,7 +177,7 @@ package struct ClientMethod: Sendable {
             return .declareQueue(
                 QueueDeclaration(
                     name: name, isPassive: bits[0], isDurable: bits[1], isExclusive: bits[2], isAutoDelete: bits[3],
-                    arguments: try reader.table()))
+                    arguments: try reader.declarationArguments()))
         case (50, 30):
             _ = try bits(&reader, noWaitAt: 0)
             return .purge(name)

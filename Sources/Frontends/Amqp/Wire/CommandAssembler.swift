@@ -19,9 +19,6 @@ package struct Command: Sendable {
 }
 
 package struct CommandAssembler {
-    static let maxBodyBytes = 16 << 20
-    /// The limit on the total size of incomplete messages across all channels.
-    private static let maxIncompleteBytes = 2 * maxBodyBytes
     /// Fixed memory overhead per command.
     private static let commandOverheadBytes = 128
 
@@ -31,11 +28,22 @@ package struct CommandAssembler {
         case dropped(remaining: UInt64)
     }
 
+    private let maxBodyBytes: Int
+    /// The limit on the total size of incomplete messages across all channels.
+    private let maxIncompleteBytes: Int
     private var channels: [UInt16: AssemblyState] = [:]
     /// The total size that the incomplete messages will have once received.
     private(set) var expectedBytes = 0
 
-    package init() {}
+    package init(maxBodyBytes: Int) {
+        self.maxBodyBytes = maxBodyBytes
+        maxIncompleteBytes = max(2 * maxBodyBytes, 32 << 20)
+    }
+
+    mutating func discardIncomplete() {
+        channels = [:]
+        expectedBytes = 0
+    }
 
     /// Returns the command that `frame` completes.
     package mutating func add(_ frame: Frame) throws(AmqpError) -> Command? {
@@ -102,12 +110,12 @@ package struct CommandAssembler {
                 explanation: "expected content header for class 60, got one for class \(classId) instead"
             ).at(.basicPublish)
         }
-        guard size <= CommandAssembler.maxBodyBytes else {
+        guard size <= maxBodyBytes else {
             defer { channels[command.channel] = .dropped(remaining: size) }
             return finish(command, content: .tooLarge(size))
         }
         var copy = ByteWriter(capacity: header.count)
-        copy.write(header.dropFirst(12))
+        copy.write(header.dropFirst(Frame.contentHeaderPrefixBytes))
         let properties = try Properties(copy.finishSlice())
         let added = header.count + (properties.headers?.memoryBytes ?? 0) + Int(size)
         try reserve(added)
@@ -118,13 +126,13 @@ package struct CommandAssembler {
     }
 
     private mutating func reserve(_ count: Int) throws(AmqpError) {
-        guard expectedBytes + count <= CommandAssembler.maxIncompleteBytes else {
+        guard expectedBytes + count <= maxIncompleteBytes else {
             throw AmqpError(
                 .resourceError,
                 explanation:
                     """
                     partially received messages on this connection exceed the limit of \
-                    \(CommandAssembler.maxIncompleteBytes) bytes
+                    \(maxIncompleteBytes) bytes
                     """
             )
         }

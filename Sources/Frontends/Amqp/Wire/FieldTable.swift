@@ -140,16 +140,12 @@ extension FieldValue {
 
 /// Decodes the fields of a frame. Malformed input throws a frame error.
 package struct FieldReader {
-    /// The nesting limit for tables and arrays.
-    private static let maxDepth = 32
-
     private(set) var rest: ByteSlice
-    private let depth: Int
+    private var depth = 0
+    /// The nesting limit for tables and arrays.
+    private var maxDepth = 32
 
-    package init(_ bytes: ByteSlice, depth: Int = 0) {
-        rest = bytes
-        self.depth = depth
-    }
+    package init(_ bytes: ByteSlice) { rest = bytes }
 
     var isAtEnd: Bool { rest.isEmpty }
 
@@ -184,6 +180,14 @@ package struct FieldReader {
         return try inner.fields()
     }
 
+    /// Reads the arguments of a queue or exchange. They are stored inside another table, which must stay readable, so
+    /// they may nest one level less.
+    mutating func declarationArguments() throws(AmqpError) -> FieldTable {
+        maxDepth -= 1
+        defer { maxDepth += 1 }
+        return try table()
+    }
+
     /// Reads a table without a length prefix.
     mutating func fields() throws(AmqpError) -> FieldTable {
         var fields: [FieldTable.Field] = []
@@ -192,12 +196,15 @@ package struct FieldReader {
     }
 
     private mutating func nested() throws(AmqpError) -> FieldReader {
-        guard depth < FieldReader.maxDepth else {
+        guard depth < maxDepth else {
             throw AmqpError(
                 .frameError,
-                explanation: "tables and arrays are nested more than \(FieldReader.maxDepth) levels deep")
+                explanation: "tables and arrays are nested more than \(maxDepth) levels deep")
         }
-        return FieldReader(try longString(), depth: depth + 1)
+        var inner = FieldReader(try longString())
+        inner.depth = depth + 1
+        inner.maxDepth = maxDepth
+        return inner
     }
 
     private mutating func value() throws(AmqpError) -> FieldValue {

@@ -16,9 +16,13 @@ package struct Frame {
 
     /// The first bytes from a client. Also the response to any other protocol header.
     static let protocolHeader = ByteSlice(Array("AMQP".utf8) + [0, 0, 9, 1])
+    /// The header of AMQP 0-9, which some 0-9-1 clients send.
+    static let legacyProtocolHeader = Array("AMQP".utf8) + [1, 1, 0, 9]
     static let heartbeat = ByteSlice([8, 0, 0, 0, 0, 0, 0, frameEnd])
     /// The bytes in a frame other than its payload.
     static let overhead = 8
+    /// The class ID, weight and body size that precede the properties in a content header.
+    static let contentHeaderPrefixBytes = 12
     fileprivate static let headerBytes = 7
     fileprivate static let frameEnd: UInt8 = 0xCE
 
@@ -53,7 +57,7 @@ package struct Frame {
     /// not copied.
     static func content(_ properties: ByteSlice, body: ByteSlice, on channel: UInt16, maxFrameSize: Int) -> [Outgoing] {
         var writer = ByteWriter(capacity: 40 + properties.count + min(body.count, ByteWriter.maxCopiedSplice))
-        writer.writeFrameHeader(.contentHeader, channel: channel, size: 12 + properties.count)
+        writer.writeFrameHeader(.contentHeader, channel: channel, size: contentHeaderPrefixBytes + properties.count)
         writer.writeInteger(UInt32(60) << 16)
         writer.writeInteger(Int64(body.count))
         writer.write(properties)
@@ -85,9 +89,10 @@ extension ShortString {
     }
 }
 
-/// Splits received bytes into frames, buffering an incomplete frame of at most `maxFrameSize` bytes.
+/// Splits received bytes into frames, buffering at most one incomplete frame.
 package struct FrameReader {
-    /// The maximum frame size, including the header and frame-end byte.
+    /// The negotiated `frame_max`. By the specification it includes the frame's overhead, but AMQPStorm and rabbitpy
+    /// apply it to the payload alone, which RabbitMQ accepts.
     var maxFrameSize: Int
     private var partial: [UInt8] = []
     /// The length of the incomplete frame; 0 if there is none or its header is incomplete.
@@ -125,7 +130,7 @@ package struct FrameReader {
 
     private func length(_ header: ByteSlice) throws(AmqpError) -> Int {
         let count = Int(header.load(UInt32.self, at: 3)) + Frame.overhead
-        guard count <= maxFrameSize else {
+        guard count - Frame.overhead <= maxFrameSize else {
             throw AmqpError(
                 .frameError, explanation: "frame size \(count) exceeds the limit of \(maxFrameSize) bytes (frame_max)")
         }

@@ -12,7 +12,7 @@ func fuzzFrames(cutAt cut: Int, _ bytes: [UInt8]) {
 
 private func commands(in parts: [ByteSlice]) -> (count: Int, error: AmqpError.Code?) {
     var frames = FrameReader(maxFrameSize: 8192)
-    var assembler = CommandAssembler()
+    var assembler = CommandAssembler(maxBodyBytes: 16 << 20)
     var count = 0
     do throws(AmqpError) {
         for var rest in parts {

@@ -25,7 +25,7 @@ private func publish(_ body: [UInt8], channel: UInt8 = 1, size: Int? = nil) -> [
 /// Returns the number of commands decoded from a stream that arrives in `parts`.
 private func commandCount(_ parts: [[UInt8]]) throws(AmqpError) -> Int {
     var frames = FrameReader(maxFrameSize: 8192)
-    var assembler = CommandAssembler()
+    var assembler = CommandAssembler(maxBodyBytes: 16 << 20)
     var count = 0
     for part in parts {
         var rest = ByteSlice(part)
@@ -60,7 +60,8 @@ private func error(_ parts: [[UInt8]]) -> AmqpError.Code? {
     }
 
     @Test func `an oversized frame is rejected from its header alone`() {
-        #expect(error([[1, 0, 1, 0, 0, 0x20, 0]]) == .frameError)
+        #expect(error([[1, 0, 1, 0, 0, 0x20, 0]]) == nil)
+        #expect(error([[1, 0, 1, 0, 0, 0x20, 1]]) == .frameError)
         #expect(error([[1, 0, 1, 255, 255, 255, 255]]) == .frameError)
     }
 

@@ -1,0 +1,19 @@
+// The bytes that an AMQP connection has received and sent, excluding TLS overhead. The session counts them on its own
+// event loop, and the management API reads them on the queue loop.
+
+import Basics
+import Synchronization
+
+/// Thread-safe.
+final class SocketTraffic: Sendable {
+    private let meters = Mutex((received: Meter(), sent: Meter()))
+
+    func countReceived(_ count: Int, at now: Instant) { meters.withLock { $0.received.add(count, at: now) } }
+    func countSent(_ count: Int, at now: Instant) { meters.withLock { $0.sent.add(count, at: now) } }
+
+    /// The totals and rates under RabbitMQ's field names.
+    func fields(at now: Instant) -> FieldTable {
+        let (received, sent) = meters.withLock { $0 }
+        return received.fields("recv_oct", at: now) + sent.fields("send_oct", at: now)
+    }
+}
