@@ -423,8 +423,20 @@ package struct FutureReplicas: Sendable {
         _ id: TopicPartition, directory: String, logDirectory: LogDirectory, image: ClusterImage,
         checkpoints: LogDirectory.Checkpoints
     ) throws(StorageError) {
+        let topicId: Uuid?
+        do throws(StorageError) {
+            topicId = try logDirectory.topicId(in: directory)
+        } catch .malformed {
+            return local.logger.warning(
+                "log",
+                message: """
+                    ignored a future replica: its partition.metadata is malformed; restore the file, or delete the \
+                    directory manually
+                    """,
+                fields: [("folder", directory)])
+        }
         // A missing topic ID means that a crash interrupted the copy's creation.
-        guard let topicId = try logDirectory.topicId(in: directory) else {
+        guard let topicId else {
             return discardDirectory(directory, of: id, logDirectory: logDirectory)
         }
         guard let topic = image.topic(named: id.topic), topic.id == topicId,

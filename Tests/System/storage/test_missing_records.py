@@ -189,6 +189,24 @@ def test_missing_partition_metadata_file_is_recreated(make_broker):
     assert len(read(broker.address, "t")) == 10 and file.read_text() == content
 
 
+def test_directory_with_a_malformed_topic_id_is_neither_adopted_nor_deleted(make_broker):
+    broker = make_broker()
+    fill(broker.address, "t", count=10)
+    broker.stop()
+    file = broker.directory / "t-0/partition.metadata"
+    content = file.read_text()[:-3]
+    file.write_text(content)
+    future = shutil.copytree(file.parent, broker.directory / f"t-0.{'0' * 32}-future")
+    assert "not a valid topic ID" in martlet("log", "verify", str(broker.directory)).stdout
+    broker.start()
+    broker.stop()
+    assert "not a valid topic ID" in broker.log.read_text()
+    assert file.read_text() == content and future.exists()
+    file.unlink()
+    broker.start()
+    assert len(read(broker.address, "t")) == 10
+
+
 def test_corrupt_replica_is_rebuilt_from_its_leader(nodes):  # noqa: F811
     for node in nodes:
         until(lambda: len(live(node.address)) == 3)

@@ -42,6 +42,8 @@ extension LogDirectory {
     }
 
     private static let metadataName = "partition.metadata"
+    private static let metadataAdvice =
+        "if the directory belongs to the current topic of this name, stop the node and delete this file"
 
     /// Returns the topic ID from the partition's `partition.metadata`, or nil if the file does not exist.
     package func topicId(of partition: TopicPartition) throws(StorageError) -> Uuid? {
@@ -58,9 +60,12 @@ extension LogDirectory {
         guard let text = try CheckpointFile.content(path, fileSystem: fileSystem)?.string else { return nil }
         let key = "topic_id: ".utf8
         for line in text.utf8.split(separator: UInt8(ascii: "\n")) where line.starts(with: key) {
-            return Uuid(String(Substring(line.dropFirst(key.count))))
+            guard let id = Uuid(String(Substring(line.dropFirst(key.count).prefix { $0 != UInt8(ascii: "\r") }))) else {
+                throw .malformed(path: path, reason: "the topic_id is not a valid topic ID; \(metadataAdvice)")
+            }
+            return id
         }
-        throw .malformed(path: path, reason: "the topic_id line is missing")
+        throw .malformed(path: path, reason: "the topic_id line is missing; \(metadataAdvice)")
     }
 
     // MARK: Removal

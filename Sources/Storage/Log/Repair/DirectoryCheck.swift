@@ -141,6 +141,11 @@ package struct DirectoryCheck {
     /// Checks one partition: its directory, and its entries in the checkpoints.
     package func check(_ partition: TopicPartition) throws(StorageError) -> LogReport {
         var report = try report(on: directory(of: partition), partition: partition)
+        do throws(StorageError) {
+            _ = try LogDirectory.topicId(in: directory(of: partition), fileSystem: fileSystem)
+        } catch .malformed(let file, let reason) {
+            report.findings.append(LogFinding(.unreadable, path: file, text: reason))
+        }
         // While a broker is running, the checkpoints may be older or newer than the log.
         if !isBrokerRunning, report.segments > 0, !report.findings.contains(where: { $0.damage != nil }),
             let finding = missing(report, partition: partition)

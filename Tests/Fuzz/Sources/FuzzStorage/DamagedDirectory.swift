@@ -190,9 +190,10 @@ struct DamagedDirectory {
             let again = try DirectoryCheck(root, fileSystem: memory, isBrokerRunning: false)
             for partition in try again.partitions() {
                 // What was taken out is still missing, and nobody knows which is right where epochs and batches
-                // disagree.
+                // disagree. Only an operator can restore a topic ID.
                 wrong += try again.check(partition).findings
                     .filter { $0.kind != .missingRecords && $0.kind != .leaderEpochs }
+                    .filter { !$0.path.hasSuffix("/partition.metadata") }
                     .map { "\($0.kind) \($0.path): \($0.text)" }
             }
             let logs = try LogDirectory(root, fileSystem: memory)
