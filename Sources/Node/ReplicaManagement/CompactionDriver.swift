@@ -110,7 +110,8 @@ extension LocalReplicas {
             let log = entry.partition.log
             let configuration = log.configuration
             let compaction = log.compaction
-            guard configuration.isCompacted, !compaction.isUncleanable, !compaction.isPaused else { continue }
+            guard configuration.isCompacted, !compaction.isUncleanable, !compaction.isPaused, !compaction.isReclaiming
+            else { continue }
             handlingCompactionErrors(log) { () throws(StorageError) in
                 let range = try log.cleanableRange(stable: entry.partition.lastStableOffset, now: now)
                 if range.needsCompaction(configuration) { candidates.append((entry.partition, range)) }

@@ -1,6 +1,6 @@
 // Deletes consumed records from queue topics once per second. The leader advances the log start offset past the records
 // that no group still needs, followers learn the new offset from fetch responses, and every replica deletes the
-// segments below it.
+// segments below it. `QueueReclaimer` schedules the removal of consumed records that follow an unfinished one.
 //
 // A queue topic stores a queue's messages in partition 0. Its `deletableEnd` is the offset below which all required
 // groups have finished the records, and is nil on followers.
@@ -24,7 +24,7 @@ extension LocalReplicas {
     /// during a segment roll resume on `loop`.
     func deleteCompletedRecords(in view: ClusterView, appendingOn loop: any EventLoop) {
         _ = maintenance.passLock.withLockIfAvailable { _ in
-            let queues = view.byId.values.compactMap { $0.configuration.queue.isQueue ? $0.replicas[0] : nil }
+            let queues = view.queueReplicas
             let stale = findQueuesToRoll(queues)
             let due = queues.filter {
                 stale.contains($0.topicId) || $0.hasCompletedRecords || $0.log.hasSegmentsBelowStart
@@ -51,6 +51,26 @@ extension LocalReplicas {
         return queue.log.hasSegmentsBelowStart
     }
 
+    /// Runs one reclamation step on the thread pool. Returns false if nothing was left to do, or the step failed.
+    func reclaim(_ offsets: ReclaimableOffsets, of queue: Partition, appendingOn loop: any EventLoop) -> Bool {
+        let log = queue.log
+        guard !queue.directory.isOffline, !compactions.contains(where: { $0.log === log }) else { return false }
+        return logFailure("cannot reclaim the disk space of a queue's consumed records", id: queue.id) {
+            () throws(StorageError) in
+            let view = log.view
+            if view.activeSize > LocalReplicas.maxStaleBytes, let last = offsets.ranges.last,
+                last.lowerBound <= view.active.base, last.upperBound >= view.end
+            {
+                _ = try queue.rollIfIdle(appendingOn: loop)
+            }
+            try log.syncSealed()
+            let files = log.fileSystem
+            guard let replaced = try log.reclaimNextSegments(in: offsets) else { return false }
+            maintenance.scheduleRemoval(files: replaced, through: files, after: .zero)
+            return true
+        } == true
+    }
+
     /// Returns the topic IDs of the queues whose active segments should be rolled now. Also updates `staleSegments`,
     /// which tracks since when each active segment has contained deleted records.
     private func findQueuesToRoll(_ queues: [Partition]) -> Set<Uuid> {
@@ -75,6 +95,11 @@ extension LocalReplicas {
                         \.key))
         }
     }
+}
+
+extension ClusterView {
+    /// This node's replicas of queue topics, in no particular order.
+    var queueReplicas: [Partition] { byId.values.compactMap { $0.configuration.queue.isQueue ? $0.replicas[0] : nil } }
 }
 
 extension Partition {

@@ -248,6 +248,7 @@ extension ReplicaService {
         // Run the first check early, in case the node restarts more often than the interval.
         scheduleRetention(
             after: min(interval, .milliseconds(configuration[BrokerKeys.logInitialTaskDelayMs])), every: interval)
+        let reclaimer = QueueReclaimer(service: self)
         node.every(.seconds(1)) {
             let replicas = self.local
             let loop = self.node.controllerLoop
@@ -257,6 +258,7 @@ extension ReplicaService {
             }
             if replicas.hasQueues.load(ordering: .relaxed) {
                 pool.run { replicas.deleteCompletedRecords(in: self.view, appendingOn: loop) }
+                reclaimer.startRound()
             }
             guard replicas.maintenance.hasExpiredRemovals else { return }
             pool.run { replicas.maintenance.removeExpired() }

@@ -112,7 +112,7 @@ struct DeadLetterBatch: Sendable {
             }
         }
         var contents: [Int64: Content] = [:]
-        let end = batches.last?.header.nextOffset ?? Offset(offset + 1)
+        let end = batches.last?.header.nextOffset ?? Offset(limit)
         let mayBeAborted = isReadCommitted && batches.contains(where: \.header.isTransactional)
         let aborted = mayBeAborted ? try log.abortedTransactions(in: Offset(offset)..<end) : []
         for batch in batches where !batch.isSkipped(by: aborted) {

@@ -40,8 +40,8 @@ extension PartitionLog {
         private(set) var newTail: LogTail
         /// The segments that `write` has created.
         var segments: [Segment] = []
-        /// The final tail and producer state of each segment that this append rolls.
-        private(set) var sealed: [(tail: LogTail, producers: ProducerStates)] = []
+        /// The final tail and producer state of each segment that this append rolls, and its successor's base offset.
+        private(set) var sealed: [(tail: LogTail, producers: ProducerStates, nextBase: Offset)] = []
         /// Aborted transactions, keyed by the index of their abort marker in `entries`.
         private(set) var aborted: [Int: AbortedTransaction] = [:]
         private(set) var touchesTransactions = false
@@ -84,7 +84,7 @@ extension PartitionLog {
             }
             let tail = newTail
             let placement = newTail.advance(batch.header, configuration: configuration, at: now)
-            if placement.rolls { sealed.append((tail, producers)) }
+            if placement.rolls { sealed.append((tail, producers, newTail.segmentBase)) }
             if let entry = add(batch, producers: &producers) { aborted[entries.count] = entry }
             entries.append(Entry(batch: batch, placement: placement))
             byteCount += batch.header.byteCount
@@ -174,7 +174,7 @@ extension PartitionLog {
         var index = 0
         while index < plan.entries.count {
             if plan.entries[index].placement.rolls {
-                segment = try createSegment(at: plan.entries[index].batch.header.baseOffset)
+                segment = try createSegment(at: plan.sealed[plan.segments.count].nextBase)
                 plan.segments.append(segment)
             }
             var end = index + 1

@@ -161,7 +161,9 @@ extension PartitionLog {
         let view = view
         let first = PartitionLog.segmentIndex(holding: bytePosition.segment, in: view)
         let segmentBytes = (first..<view.segments.count).reduce(0) { $0 + view.size(of: $1) }
-        return max(0, segmentBytes - (view.segments[first].base == bytePosition.segment ? bytePosition.position : 0))
+        guard view.segments[first].base == bytePosition.segment else { return segmentBytes }
+        // Reclamation may have emptied the segment since the position was determined.
+        return segmentBytes - min(bytePosition.position, view.size(of: first))
     }
 }
 

@@ -19,6 +19,8 @@ extension PartitionLog {
         /// Set while the log is being copied to another log directory. Compaction could otherwise remove records that
         /// supersede ones already copied.
         package var isPaused = false
+        /// Set during a reclamation step, which uses the same temporary files as compaction.
+        package var isReclaiming = false
         /// The number of times the log has moved to another log directory.
         let moveCount: Int
 
@@ -88,13 +90,15 @@ extension PartitionLog {
     /// `.deleted` paths, which the caller removes later. Throws `.closed` if the old segments are no longer in the log.
     /// A failure once renaming has begun disables maintenance (such as retention and compaction) on this log, and the
     /// next startup completes or undoes the swap.
-    func swap(_ old: [Segment], with base: Offset, size: Int) throws(StorageError) -> [String] {
+    func swap(_ old: [Segment], with base: Offset, size: Int, reclamation: Segment.ReclamationState = .untouched)
+        throws(StorageError) -> [String]
+    {
         var hasBegun = false
         do {
             return try withMaintenanceLock { () throws(StorageError) in
                 guard let range = position(of: old) else { throw .closed }
                 hasBegun = true
-                return try swapFiles(old, base: base, size: size, range: range)
+                return try swapFiles(old, base: base, size: size, range: range, reclamation: reclamation)
             }
         } catch {
             if hasBegun { endMaintenance() }
@@ -103,7 +107,7 @@ extension PartitionLog {
     }
 
     private func swapFiles(
-        _ old: [Segment], base: Offset, size: Int, range: Range<Int>
+        _ old: [Segment], base: Offset, size: Int, range: Range<Int>, reclamation: Segment.ReclamationState
     ) throws(StorageError) -> [String] {
         let end = view.segments[range.upperBound].base
         try SegmentSwap.rename(
@@ -116,6 +120,7 @@ extension PartitionLog {
         let new = Segment(
             sealedAt: size, base: base, in: LocalSegmentStore(directory: directory, fileSystem: fileSystem),
             isVerified: true, handles: handles)
+        new.state.withLock { $0.reclamation = reclamation }
         // The range is still valid: appends only add segments after it, and removals need the maintenance lock.
         readers.withLock { $0.published.segments.replaceSubrange(range, with: [new]) }
         return paths

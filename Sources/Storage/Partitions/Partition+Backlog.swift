@@ -39,8 +39,24 @@ package struct GroupProgress: Hashable, Sendable {
     package var bytePosition = LogBytePosition.first
     /// The group allows records below this offset to be deleted.
     package var deletableEnd = Offset.zero
+    /// Further ranges that the group allows to be deleted. They are ascending, disjoint, and end above `deletableEnd`.
+    package var reclaimableRanges: [Range<Offset>] = []
 
     package init() {}
+
+    /// Returns the parts of the ascending `ranges` that the group allows to be deleted.
+    fileprivate func deletableParts(of ranges: [Range<Offset>]) -> [Range<Offset>] {
+        var allowed = reclaimableRanges.drop { $0.lowerBound <= deletableEnd }
+        let prefixEnd = max(deletableEnd, reclaimableRanges[..<allowed.startIndex].last?.upperBound ?? .zero)
+        allowed.insert(.zero..<prefixEnd, at: allowed.startIndex)
+        var remaining = ranges[...]
+        var parts: [Range<Offset>] = []
+        while let range = remaining.first, let other = allowed.first {
+            if range.overlaps(other) { parts.append(range.clamped(to: other)) }
+            if range.upperBound < other.upperBound { remaining.removeFirst() } else { allowed.removeFirst() }
+        }
+        return parts
+    }
 }
 
 struct Backlog: Sendable {
@@ -119,6 +135,14 @@ extension Partition {
         let ends = state.withLock { state in state.leader.flatMap { state.backlog?.progress(in: $0.epoch) } }?.map(
             \.deletableEnd)
         return ends?.min().map { min($0, highWatermark) }
+    }
+
+    /// The ascending ranges above `deletableEnd` whose records no group needs. Empty unless this replica leads in
+    /// `epoch`.
+    package func reclaimableRanges(in epoch: LeaderEpoch) -> [Range<Offset>] {
+        let groups = state.withLock { $0.leader?.epoch == epoch ? $0.backlog?.progress(in: epoch) : nil } ?? []
+        guard groups.contains(where: { !$0.reclaimableRanges.isEmpty }) else { return [] }
+        return groups.reduce([.zero..<lastStableOffset]) { $1.deletableParts(of: $0) }.filter { $0.lowerBound > .zero }
     }
 
     /// No record at or above this offset has a `martlet-ttl` header. A leader knows this only for the records it

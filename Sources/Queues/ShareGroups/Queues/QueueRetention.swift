@@ -28,6 +28,8 @@ final class QueueRetention {
     /// All records below `offset` were stored as complete by `time`. Offsets ascend.
     private var completionMarks: [(offset: Offset, time: Instant)] = []
     private lazy var timer = EarliestTimer(on: partition.loop) { [weak self] in self?.check() }
+    private var finishedRanges = FinishedRanges()
+    private lazy var sampleTimer = EarliestTimer(on: partition.loop) { [weak self] in self?.sampleFinishedRanges() }
     private var isChecking = false
     private var retryTime = Instant.none
     /// The offset range whose size was last measured.
@@ -71,6 +73,7 @@ final class QueueRetention {
     func close() {
         isClosed = true
         timer.cancel()
+        sampleTimer.cancel()
         partition.replica.report(nil, of: partition.group.id, in: partition.leaderEpoch)
     }
 
@@ -172,7 +175,18 @@ final class QueueRetention {
 
     // MARK: Deletion
 
+    /// The precision with which completion times are tracked.
+    private var markInterval: Duration { max(queue.processedRetention / 8, .milliseconds(500)) }
+
+    private func sampleFinishedRanges() {
+        // The length limits are measured on the log from the virtual backlog start on, so that part must stay intact.
+        let limit = queue.hasLimit ? partition.window.backlogStart : partition.window.endOffset
+        finishedRanges.sample(partition.window, segments: log.view.segments, below: Offset(limit), at: now)
+        scheduleTimer()
+    }
+
     private func recordCompletion() {
+        if partition.window.counts.complete > 0 { sampleTimer.set(now + markInterval) }
         let start = Offset(partition.window.startOffset)
         guard start > completionMarks.last?.offset ?? progress.deletableEnd, start > log.startOffset else { return }
         if let last = completionMarks.last, last.time > now {
@@ -180,7 +194,7 @@ final class QueueRetention {
             return
         }
         // A mark covers everything that completes until its time, which keeps the list short.
-        completionMarks.append((start, now + max(queue.processedRetention / 8, .milliseconds(500))))
+        completionMarks.append((start, now + markInterval))
     }
 
     /// Whether an unnoticed offset reset could make the partition wrongly delete or reject records. With members, a
@@ -188,11 +202,14 @@ final class QueueRetention {
     private var needsResetCheck: Bool {
         let mayReject =
             queue.rejectsOnOverflow && queue.hasLimit && progress.virtualBacklogStart < partition.replica.highWatermark
-        return progress.deletableEnd > log.startOffset || (mayReject && partition.group.sessions.isEmpty)
+        return progress.deletableEnd > log.startOffset || !finishedRanges.reclaimable.isEmpty
+            || (mayReject && partition.group.sessions.isEmpty)
     }
 
     private func scheduleTimer() {
-        let due = completionMarks.first.map { max($0.time + queue.processedRetention, retryTime) } ?? .distantFuture
+        let oldest = min(
+            completionMarks.first?.time ?? .distantFuture, finishedRanges.oldestSampleTime ?? .distantFuture)
+        let due = oldest == .distantFuture ? oldest : max(oldest + queue.processedRetention, retryTime)
         let deadline = needsResetCheck ? min(due, now + QueueRetention.checkInterval) : due
         if !isChecking { timer.set(deadline) }
     }
@@ -213,6 +230,9 @@ final class QueueRetention {
             while let mark = completionMarks.first, mark.time + queue.processedRetention <= requestTime {
                 progress.deletableEnd = completionMarks.removeFirst().offset
             }
+            finishedRanges.advance(
+                to: requestTime + (.zero - queue.processedRetention), deletableEnd: progress.deletableEnd)
+            progress.reclaimableRanges = finishedRanges.reclaimable
             partition.update()
             partition.group.removeIfUnused(partition)
         }
@@ -224,6 +244,7 @@ final class QueueRetention {
             completionMarks.insert((progress.deletableEnd, now + (.zero - queue.processedRetention)), at: 0)
         }
         progress.deletableEnd = .zero
+        progress.reclaimableRanges = []
         retryTime = now + QueueRetention.checkInterval
         partition.update()
     }

@@ -79,6 +79,9 @@ extension SharePartitionLeader {
 
     private func add(_ found: TraitReader.TraitReadResult, from first: Int64) {
         guard found.last >= first else { return handle(.log(.offsetOutOfRange)) }
+        // Reclamation and compaction can leave gaps of millions of offsets.
+        let gapEnd = found.records.first?.offset ?? found.last + 1
+        if gapEnd - first > TraitReader.maxRecords { window.skipGap(first...gapEnd - 1) }
         if let next = window.nextTraitReadOffset, first <= next { window.add(found.records, through: found.last) }
         guard first <= window.expiryScanEnd else { return }
         var moment = moment

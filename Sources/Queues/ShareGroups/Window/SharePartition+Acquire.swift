@@ -88,12 +88,12 @@ extension SharePartition {
         var next = offset
         var (capacity, limit) = headroom
         for batch in batches where batch.last >= next {
-            guard !selection.isComplete, max(next, batch.first) < expiryScanEnd else { break }
+            guard !selection.isComplete else { break }
             if batch.first > next {
                 if capacity > 0 { extend(through: batch.first - 1) }
                 archiveMissing(next...batch.first - 1)
             }
-            guard capacity > 0 || batch.first < endOffset else { break }
+            guard max(next, batch.first) < expiryScanEnd, capacity > 0 || batch.first < endOffset else { break }
             var last = min(capacity > 0 ? batch.last : min(batch.last, endOffset - 1), expiryScanEnd - 1)
             if !batch.isSkipped {
                 let newCount = min(limit, Int(max(0, last - max(batch.first, endOffset) + 1)))
@@ -149,6 +149,13 @@ extension SharePartition {
         extend(through: last)
         archiveMissing(start...last)
         return true
+    }
+
+    /// Archives a gap in the log in one step, regardless of the in-flight limit, if the window has reached it.
+    mutating func skipGap(_ range: ClosedRange<Int64>) {
+        guard range.lowerBound <= endOffset else { return }
+        extend(through: range.upperBound)
+        archiveMissing(range)
     }
 
     /// Archives offsets that have no deliverable record.

@@ -1,7 +1,8 @@
 // Writes the output segment of log compaction to files with the suffix `.cleaned`. Batches keep their offsets. After
 // `finish` has synced the files, `SegmentSwap` swaps them in for the old segments.
 //
-// `CompactionRun` drives the writer. `LogRepair` also uses it to rewrite a segment without its damaged batches.
+// `CompactionRun` and queue reclamation drive the writer. `LogRepair` also uses it to rewrite a segment without its
+// damaged batches.
 
 import Basics
 import Bytes

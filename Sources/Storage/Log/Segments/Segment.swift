@@ -53,6 +53,7 @@ package final class Segment: Sendable {
         var mayClose: Bool
         /// `SegmentHandles` is tracking the segment.
         var isTracked = false
+        var reclamation = ReclamationState.untouched
         var verifiedRanges: VerifiedRanges
         var residentBytes: ResidentBytes
 

@@ -1,0 +1,36 @@
+// Tracks the offset ranges that a share group has finished after its oldest unfinished record, and since when.
+// `QueueRetention` reports them once `martlet.queue.keep.ms` has passed, and the replicas then reclaim their segments.
+//
+// Only ranges that contain a segment's base offset can cover a segment. The cost therefore depends on the number of
+// segments, however fragmented the acknowledgements are.
+
+import Basics
+import Log
+
+struct FinishedRanges {
+    /// The ranges that were stored as complete at each time, oldest first. Each sample supersedes the earlier ones.
+    private var samples: [(ranges: [Range<Offset>], time: Instant)] = []
+    /// The latest sample that has been kept for long enough.
+    private(set) var reclaimable: [Range<Offset>] = []
+
+    var oldestSampleTime: Instant? { samples.first?.time }
+
+    /// Records the finished ranges below `limit`.
+    mutating func sample(_ window: SharePartition, segments: [Segment], below limit: Offset, at now: Instant) {
+        var ranges: [Range<Offset>] = []
+        for segment in segments.prefix(while: { $0.base < limit })
+        where segment.base >= ranges.last?.upperBound ?? .zero {
+            guard let run = window.runs.run(from: segment.base.rawValue), run.first <= segment.base.rawValue,
+                run.status.state.isFinal, run.status.storage == .stored
+            else { continue }
+            ranges.append(Offset(run.first)..<min(Offset(run.last + 1), limit))
+        }
+        if !ranges.isEmpty, ranges != samples.last?.ranges ?? reclaimable { samples.append((ranges, now)) }
+    }
+
+    /// Makes the samples taken by `time` reclaimable, and forgets the ranges below `deletableEnd`.
+    mutating func advance(to time: Instant, deletableEnd: Offset) {
+        while let sample = samples.first, sample.time <= time { reclaimable = samples.removeFirst().ranges }
+        reclaimable.removeAll { $0.upperBound <= deletableEnd }
+    }
+}
