@@ -51,6 +51,7 @@ import Testing
     /// These files only parse quoted text and never write it.
     private static func isAllowed(_ path: String) -> Bool {
         [
+            "Sources/App/CommandKit/RabbitConfigurationSyntax.swift",
             "Sources/Client/ClientCore/BrokerAddresses.swift",
             "Sources/Cluster/MetadataService/Storage/MetadataStore.swift",
         ].contains(path)

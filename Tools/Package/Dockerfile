@@ -10,6 +10,7 @@ RUN apt-get update \
     && apt-get install -y --no-install-recommends /tmp/martlet_*_amd64.deb libcurl4 ca-certificates \
     && rm -rf /tmp/*.deb /var/lib/apt/lists/* \
     && install -d -o 1000 -g 0 -m 0775 /data \
+    && ln -s martlet /usr/bin/rabbitmqctl && ln -s martlet /usr/bin/rabbitmq-diagnostics \
     && chgrp 0 /etc/martlet/server.properties
 USER 1000
 # The packaged configuration listens on localhost, which is unreachable from outside the container.

@@ -20,16 +20,23 @@ extension Broker {
 
     /// Calls `completion`, on any thread, with the reason the node is not ready for clients, or nil if it is ready.
     package func checkReadiness(_ completion: @escaping @Sendable (String?) -> Void) {
-        if node.isStopping { return completion("the node is shutting down") }
-        guard listeners.isServing, let metadata = node.metadata else {
-            return completion("the node is starting: its logs are open and it is waiting for the controller")
-        }
+        let lifecycleProblem = lifecycleProblem
+        guard lifecycleProblem == nil, let metadata = node.metadata else { return completion(lifecycleProblem) }
         if let problem = registrationProblem ?? storageProblem ?? catchUpProblem { return completion(problem) }
         metadata.confinement.post {
             completion(
                 metadata.value.status.isLeaderOrFollower
                     ? nil : "the node cannot reach the metadata quorum leader")
         }
+    }
+
+    /// Nil from the end of startup until the shutdown begins.
+    package var lifecycleProblem: String? {
+        if node.isStopping { return "the node is shutting down" }
+        guard listeners.isServing, node.metadata != nil else {
+            return "the node is starting: its logs are open and it is waiting for the controller"
+        }
+        return definitionsProblem
     }
 
     /// Warnings about TLS certificates that have expired or expire soon. They do not affect readiness.
@@ -46,7 +53,7 @@ extension Broker {
         server.collectMetrics(completion)
     }
 
-    private var registrationProblem: String? {
+    package var registrationProblem: String? {
         guard node.configuration.isBroker else { return nil }
         guard image.isUnfenced(node.nodeId) else { return "the controller has fenced this broker" }
         return node.environment.clock.now < node.sessionEnd

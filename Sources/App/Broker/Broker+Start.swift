@@ -92,7 +92,9 @@ extension Broker {
         let endpoints: [RegisterBrokerRecord.BrokerEndpoint]
         do {
             endpoints = try server.listen()
-            try AmqpServer.start(replicas, listeners: listeners, queues: server.queueGroups)
+            if definitionsProblem == nil {
+                try AmqpServer.start(replicas, listeners: listeners, queues: server.queueGroups)
+            }
         } catch {
             return completion(error)
         }
@@ -261,8 +263,8 @@ extension Broker {
         }
     }
 
-    private func logOpenPorts() {
-        for port in listeners.openPorts {
+    func logOpenPorts(_ ports: [OpenPort]) {
+        for port in ports {
             let report = PortReport(port, of: replicas)
             let fields = [("service", port.service.rawValue), ("port", "\(port.address)")]
             node.logger.info(
@@ -280,7 +282,8 @@ extension Broker {
     }
 
     private func startPeriodicTasks() {
-        logOpenPorts()
+        // Startup definitions change who can use the AMQP ports, so those are logged after the import.
+        logOpenPorts(openPorts.filter { definitionsProblem == nil || !$0.admitsAmqpUsers })
         let open = addresses.map(\.description).joined(separator: ",")
         node.logger.info(
             "broker", message: "started",

@@ -42,6 +42,8 @@ package final class Broker: Sendable {
         var replicasCatchingUp: [TopicIdPartition]?
         var loadReporter: Confined<LoadReporter>?
         var start = StartupPhase.inProgress()
+        /// Why the startup definitions are not loaded yet.
+        var definitionsProblem: String?
         var hasHalted = false
     }
 
@@ -63,6 +65,9 @@ package final class Broker: Sendable {
         self.listeners = listeners
         self.server = server
         self.onHalt = onHalt
+        if node.configuration.startupDefinitionsPath != nil {
+            withState { $0.definitionsProblem = "the node is loading its AMQP definitions" }
+        }
     }
 
     func withState<Result: Sendable>(_ body: (inout State) -> Result) -> Result { state.withLock { body(&$0) } }
@@ -94,8 +99,10 @@ package final class Broker: Sendable {
     package func clientTlsContext(of listener: String) throws(SecurityError) -> TlsContext? {
         try networks.clientTlsContext(of: listener)
     }
-    /// Nil until the node serves clients.
-    package var amqp: AmqpServer? { listeners.isServing ? AmqpServer(replicas, queues: server.queueGroups) : nil }
+    /// Nil until the node serves AMQP clients.
+    package var amqp: AmqpServer? { listeners.isServing && definitionsProblem == nil ? internalAmqp : nil }
+    package var openPorts: [OpenPort] { listeners.openPorts }
+    package var isStopping: Bool { node.isStopping }
 
     /// Adds an HTTP listener to the table of open ports.
     package func register(_ port: OpenPort) { listeners.register(port) }

@@ -57,12 +57,15 @@ package struct BrokerOptions: Sendable {
         values += try parseStoreVariables(variables) { path in try BrokerOptions.text(ofFile: path, limit: 1 << 16) }
         values += parseEnvironment(variables.filter { !hasClusterIdOption || $0.name != "CLUSTER_ID" })
         for text in ignoredVariableWarnings(variables) { Diagnostics.print("martlet: \(text)") }
-        values += settings
+        let rabbit = try isForStart && ImageDefaults.areApplicable(to: variables) ? RabbitConfiguration(variables) : nil
+        values += (rabbit?.values ?? []) + settings
         let files = RealFileSystem()
-        return try NodeConfiguration(
+        let node = try NodeConfiguration(
             values, acceptsUnsupported: acceptsUnsupported, rejectsUnknown: refusesUnknown, isForStartup: isForStart,
             isFormatted: { (try? files.attributes($0 + "/" + MetaProperties.fileName)).flatMap(\.self) != nil },
             readJaasFile: BrokerOptions.readJaasFile)
+        for text in rabbit?.warnings(for: node) ?? [] { Diagnostics.print("martlet: \(text)") }
+        return node
     }
 
     private static func readJaasFile(_ path: String) -> JaasFile {

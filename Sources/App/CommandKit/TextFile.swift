@@ -5,12 +5,12 @@ import Bytes
 import Reactor
 
 package enum TextFile {
-    private static let maxSize = 256 << 20
+    package static let maxSize = 256 << 20
 
     /// Returns the text of a file, or of standard input for `-`.
-    package static func read(_ path: String) throws -> String {
-        guard let bytes = try InputFile.contents(of: path == "-" ? "/dev/stdin" : path, limit: maxSize) else {
-            let limitText = ByteSize.text(Int64(clamping: maxSize))
+    package static func read(_ path: String, limit: Int = maxSize) throws -> String {
+        guard let bytes = try InputFile.contents(of: path == "-" ? "/dev/stdin" : path, limit: limit) else {
+            let limitText = ByteSize.text(Int64(clamping: limit))
             throw Failure("\(path): the file is larger than the limit of \(limitText)", code: .usage)
         }
         do {

@@ -11,6 +11,7 @@ import Listeners
 package import Log
 package import MetadataService
 import Monitoring
+package import Reactor
 import Synchronization
 
 /// Holds this process's broker, which is nil until its logs are open.
@@ -23,22 +24,26 @@ package final class AdminServer: Sendable {
     /// A metrics request fails after this long if an event loop is unresponsive. The Prometheus scrape timeout is 10
     /// seconds.
     private static let metricsTimeout: Duration = .seconds(5)
+    /// The deadline for responding to the readiness probe. The Kubernetes probe timeout is one second.
+    private static let probeTimeout: Duration = .milliseconds(500)
 
     private let environment: Environment
     private let configuration: NodeConfiguration
     private let allowedHosts: HostHeaderAllowlist
     private let progress: RecoveryProgress
-    private let livenessCheck: LoopLivenessCheck
+    private let watchdog: LoopWatchdog
     private let broker = SharedBroker()
     private let console: Console
     private let servers = Mutex<[(server: HttpServer, port: OpenPort)]>([])
 
-    private init(_ node: NodeConfiguration, environment: Environment, progress: RecoveryProgress) {
+    private init(
+        _ node: NodeConfiguration, environment: Environment, watchdog: LoopWatchdog, progress: RecoveryProgress
+    ) {
         self.environment = environment
         self.progress = progress
         configuration = node
         allowedHosts = HostHeaderAllowlist(node)
-        livenessCheck = LoopLivenessCheck(environment)
+        self.watchdog = watchdog
         let shared = broker
         let clock = environment.clock
         console = Console { () throws(ConsoleUnavailable) in
@@ -56,9 +61,10 @@ package final class AdminServer: Sendable {
 
     /// Opens the node's HTTP listeners. A listener that is only enabled by default is skipped if its port is in use.
     package static func start(
-        _ node: NodeConfiguration, environment: Environment, progress: RecoveryProgress, logger: Logger
+        _ node: NodeConfiguration, environment: Environment, watchdog: LoopWatchdog, progress: RecoveryProgress,
+        logger: Logger
     ) throws(StartFailure) -> AdminServer {
-        let admin = AdminServer(node, environment: environment, progress: progress)
+        let admin = AdminServer(node, environment: environment, watchdog: watchdog, progress: progress)
         if let listener = node.adminListener {
             let setting = (NodeConfiguration.adminListenerKey, isNeeded: node.isAdminListenerConfigured)
             try admin.open(
@@ -153,7 +159,8 @@ package final class AdminServer: Sendable {
         case "/metrics": respondWithMetrics(exchange, families: MetricTable.families)
         case "/metrics/kafka": respondWithMetrics(exchange, families: KafkaMetricTable.families)
         case "/metrics/rabbitmq": respondWithMetrics(exchange, families: RabbitMetricTable.families)
-        case "/healthz/live": livenessCheck.check(exchange)
+        case "/healthz/live": exchange.respond(stuckLoopResponse() ?? HttpResponse(status: 200, text: "live"))
+        case "/healthz/amqp", "/healthz/amqp/alarms", "/healthz/amqp/local-alarms": respondWithAmqpHealth(exchange)
         case "/healthz/started": exchange.respond(startupProbeResponse)
         case "/healthz/ready": respondWithReadiness(exchange)
         default:
@@ -164,6 +171,30 @@ package final class AdminServer: Sendable {
                 """
             exchange.respond(HttpResponse(status: 404, text: text))
         }
+    }
+
+    /// Nil unless an event loop is stuck. Runs on the HTTP thread and waits for no loop.
+    private func stuckLoopResponse() -> HttpResponse? {
+        watchdog.pingLoops()
+        return watchdog.problem.map { HttpResponse(status: 503, text: $0) }
+    }
+
+    private func respondWithAmqpHealth(_ exchange: HttpExchange) {
+        guard let broker = broker.value.withLock(\.self) else {
+            return exchange.respond(HttpResponse(status: 503, text: recoveryStatusText))
+        }
+        if let response = stuckLoopResponse() ?? broker.lifecycleProblem.map({ HttpResponse(status: 503, text: $0) }) {
+            return exchange.respond(response)
+        }
+        let path = exchange.request.path
+        guard path.hasSuffix("alarms") else { return exchange.respond(AmqpHealthEndpoint.status(of: broker)) }
+        guard configuration.isBroker else {
+            return exchange.respond(HttpResponse(status: 503, text: "this node is not a broker"))
+        }
+        exchange.respond(after: AdminServer.metricsTimeout) {
+            HttpResponse(status: 503, text: "an event loop is not responding")
+        }
+        AmqpHealthEndpoint.respondWithAlarms(exchange, of: broker, isLocal: path.hasSuffix("local-alarms"))
     }
 
     private var startupProbeResponse: HttpResponse {
@@ -184,7 +215,8 @@ package final class AdminServer: Sendable {
         guard let broker = broker.value.withLock(\.self) else {
             return exchange.respond(HttpResponse(status: 503, text: recoveryStatusText))
         }
-        exchange.respond(after: LoopLivenessCheck.responseTimeout) {
+        if let response = stuckLoopResponse() { return exchange.respond(response) }
+        exchange.respond(after: AdminServer.probeTimeout) {
             HttpResponse(status: 503, text: "an event loop is not responding")
         }
         let confinedExchange = Confined(exchange, to: exchange.server)

@@ -34,21 +34,22 @@ enum BrokerCommand {
         Process.logCrashes(version: programVersion)
         Process.mapLargeBlocks()
         let options = try BrokerOptions(arguments)
-        let node = try options.configuration()
+        let logger = Logger(clock: SystemClock()) { Process.write($0, toStandardError: true) }
+        let (node, definitions) = try configure(options, logger: logger)
         let threads = node[BrokerKeys.threads]
         // Leave one CPU for kernel networking, disk I/O and other processes. An event loop that shares its CPU takes up
         // to twice as long per request.
         let runtime = try RealEnvironment.make(
             loopCount: threads > 0 ? threads : max(1, ProcessorLimit.current - 1),
             poolThreads: node[BrokerKeys.poolThreads])
-        let logger = Logger(clock: runtime.environment.clock) { Process.write($0, toStandardError: true) }
+        let watchdog = LoopWatchdog(runtime, timeout: .milliseconds(node[BrokerKeys.loopStallTimeoutMs]))
         if Build.isQuick {
             logger.info(
                 "broker", message: "this is a partially optimized build from make run; use make build for production")
         }
         runtime.start()
         let notifier = SystemdNotifier.begin(runtime.environment)
-        let shutdown = GracefulShutdown(runtime, notifier: notifier, logger: logger)
+        let shutdown = GracefulShutdown(runtime, watchdog: watchdog, notifier: notifier, logger: logger)
         let admin: AdminServer
         do {
             try handleSignals(runtime, notifier: notifier, shutdown: shutdown) {
@@ -59,7 +60,8 @@ enum BrokerCommand {
                 Process.exit(1)
             }
             let progress = RecoveryProgress()
-            admin = try AdminServer.start(node, environment: runtime.environment, progress: progress, logger: logger)
+            admin = try AdminServer.start(
+                node, environment: runtime.environment, watchdog: watchdog, progress: progress, logger: logger)
             let bucket: any Bucket =
                 node.hasBucket
                 ? S3Bucket(
@@ -75,19 +77,41 @@ enum BrokerCommand {
                 runtime.environment, configuration: node, logger: logger, progress: progress, bucket: bucket,
                 onOpen: onOpen, onHalt: halt
             ) { failure in
-                guard let failure else { return announceReady(notifier, logger: logger) }
-                if case .stopped = failure { return }
-                logger.error("broker", message: "cannot start", fields: [("reason", "\(failure)")])
-                Process.exit(1)
+                guard failure == nil, let definitions, let broker = shutdown.broker else {
+                    return finishStart(failure, notifier: notifier, logger: logger)
+                }
+                let loop = runtime.environment.loops[0]
+                StartupImport(definitions.take(), broker: broker, node: node, loop: loop, logger: logger) {
+                    finishStart($0, notifier: notifier, logger: logger)
+                }.start()
             }
         } catch {
             Process.write("martlet broker: \(error)\(advice(on: error))\n", toStandardError: true)
             Process.exit(1)
         }
+        watchdog.run(logger: logger)
         // Wait for the thread pool to drain, so that no file is left half written.
         runtime.join()
         admin.stop()
         Process.exit(shutdown.isClean ? 0 : 1)
+    }
+
+    /// Reads the configuration and the startup definitions. The `Handover` lets the import free the definitions.
+    private static func configure(_ options: BrokerOptions, logger: Logger) throws -> (
+        NodeConfiguration, Handover<StartupDefinitions>?
+    ) {
+        var node = try options.configuration()
+        guard let definitions = try StartupDefinitions(node) else { return (node, nil) }
+        for warning in definitions.warnings { logger.warning("configuration", message: warning) }
+        if definitions.replacesDefaultUser(of: node) {
+            logger.info(
+                "configuration",
+                message:
+                    "the users in the AMQP definitions replace the default user; set martlet.amqp.default.user to keep it",
+                fields: [("user", node[BrokerKeys.amqpDefaultUser])])
+            node.disableDefaultUser()
+        }
+        return (node, Handover(definitions))
     }
 
     /// SIGTERM and SIGINT stop the node. SIGHUP reloads the certificates, reopens the audit log and then calls
@@ -105,7 +129,12 @@ enum BrokerCommand {
         }
     }
 
-    private static func announceReady(_ notifier: Confined<SystemdNotifier>, logger: Logger) {
+    private static func finishStart(_ failure: StartFailure?, notifier: Confined<SystemdNotifier>, logger: Logger) {
+        if let failure {
+            if case .stopped = failure { return }
+            logger.error("broker", message: "cannot start", fields: [("reason", "\(failure)")])
+            Process.exit(1)
+        }
         notifier.value.notifyReady()
         // Testcontainers and scripts wait for this Kafka log line.
         logger.info("broker", message: "Transitioning from RECOVERY to RUNNING")
@@ -129,17 +158,22 @@ enum BrokerCommand {
 private final class GracefulShutdown: Sendable {
     private let state = Mutex<(isRequested: Bool, isClean: Bool, broker: Broker?)>((false, true, nil))
     private let runtime: RealEnvironment
+    private let watchdog: LoopWatchdog
     private let notifier: Confined<SystemdNotifier>
     private let logger: Logger
 
-    init(_ runtime: RealEnvironment, notifier: Confined<SystemdNotifier>, logger: Logger) {
+    init(_ runtime: RealEnvironment, watchdog: LoopWatchdog, notifier: Confined<SystemdNotifier>, logger: Logger) {
         self.runtime = runtime
+        self.watchdog = watchdog
         self.notifier = notifier
         self.logger = logger
     }
 
     /// Whether the node has stopped cleanly.
     var isClean: Bool { state.withLock { $0.isClean } }
+
+    /// Nil until the logs are open.
+    var broker: Broker? { state.withLock(\.broker) }
 
     /// Must be called on event loop 0.
     func requestStop() {
@@ -152,7 +186,7 @@ private final class GracefulShutdown: Sendable {
     }
 
     /// Reloads the certificates and reopens the audit log. Blocks on file I/O.
-    func reloadFiles() { state.withLock(\.broker)?.reloadFiles() }
+    func reloadFiles() { broker?.reloadFiles() }
 
     func brokerStarted(_ broker: Broker) {
         let isRequested = state.withLock { state in
@@ -169,6 +203,7 @@ private final class GracefulShutdown: Sendable {
                 state.withLock { $0.isClean = false }
             }
             runtime.stop()
+            watchdog.stop()
         }
     }
 }

@@ -9,6 +9,10 @@ guard let arguments = Process.arguments else {
     Diagnostics.print("martlet: the arguments must be UTF-8; options that accept bytes support \\xHH")
     Process.exit(Failure.Code.usage.rawValue)
 }
+if RabbitToolEmulation.toolNames.contains(Process.invokedName) {
+    Process.exitOnSignalsInContainer()
+    Process.exit(RabbitToolEmulation.run(Process.invokedName, tokens: arguments))
+}
 var cluster = ClusterCommand.spec
 cluster.subcommands += [TryCommand.spec, ClusterImageCommand.spec]
 // Listed in the order in which the help shows them.

@@ -119,6 +119,15 @@ package final class AmqpServer: Sendable {
         }
     }
 
+    /// Records which definitions were imported at startup. If this fails, the next start imports them again.
+    package func storeStartupHash(_ hash: String, completion: @escaping @Sendable () -> Void) {
+        post { engine in
+            var change = DefinitionChange()
+            change.set(StoredDefinitions.startupHashKey, value: hash)
+            engine.writer.commit(change) { _ in completion() }
+        }
+    }
+
     /// Whether `guest` can log in to the node, and whether its password is `guest`.
     package static func guestStatus(of replicas: ReplicaService) -> (
         access: GuestAccess, canLogIn: Bool, hasDefaultPassword: Bool

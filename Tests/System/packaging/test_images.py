@@ -11,6 +11,7 @@ import pytest
 import yaml
 from debian import PACKAGES, in_chroot, package
 from harness import FULL, ROOT, SUPPORT, free_port, run_as_root, until
+from management import Api
 from tls_fixtures import certificates, make_tls_broker  # noqa: F401
 
 pytestmark = pytest.mark.production_build
@@ -83,6 +84,41 @@ def test_minimal_image_runs_without_a_shell(tmp_path):
         assert (root / "var/lib/martlet/data/meta.properties").exists()
         node.terminate()
         assert node.wait(timeout=60) == 0
+    finally:
+        node.kill()
+
+
+@pytest.mark.parametrize("name", ["martlet-image", "martlet-kafka-image"])
+def test_image_loads_mounted_rabbitmq_files_and_answers_rabbitmq_health_checks(name, tmp_path):
+    run_as_root("unshare", "--mount", "true")
+    root, tag = unpack(image(name), tmp_path)
+    settings = config(f"oci-archive:{image(name)}:{tag}")
+    for directory in ("proc", "dev"):
+        (root / directory).mkdir(exist_ok=True)
+    amqp, api = free_port(), Api(free_port())
+    files = {
+        "rabbitmq.conf": f"listeners.tcp.default = 127.0.0.1:{amqp}\n",
+        "conf.d/20-management.conf": f"management.tcp.ip = 127.0.0.1\nmanagement.tcp.port = {api.port}\n",
+        "definitions.json": json.dumps({
+            "users": [{"name": "ann", "password": "ann", "tags": "administrator"}], "queues": [{"name": "jobs", "vhost": "/"}]})}
+    for path, text in files.items():
+        (root / "etc/rabbitmq" / path).write_text(text)
+        (root / "etc/rabbitmq" / path).chmod(0o644)
+    variables = dict(each.split("=", 1) for each in settings["Env"]) | {
+        "KAFKA_LISTENERS": f"PLAINTEXT://127.0.0.1:{free_port()}", "MARTLET_ADMIN_LISTENER": f"http://127.0.0.1:{free_port()}"}
+
+    def passes(*command):
+        return subprocess.run(in_chroot(root, *command, user="1000:0"), env=variables, timeout=120).returncode == 0
+
+    assert not passes("rabbitmq-diagnostics", "-q", "ping")
+    node = subprocess.Popen(in_chroot(root, *settings.get("Entrypoint", []), *settings["Cmd"], user="1000:0"), env=variables)
+    try:
+        assert passes("rabbitmqctl", "await_startup", "--timeout", "60")
+        assert api("GET", "queues/%2f/jobs", user="ann")["name"] == "jobs"
+        api("GET", "whoami", expect=401)
+        assert passes("rabbitmqctl", "status") and passes("rabbitmq-diagnostics", "check_port_listener", str(amqp))
+        in_shell = "rabbitmq-diagnostics -q check_running && rabbitmq-diagnostics -q check_local_alarms"
+        assert passes("/bin/sh", "-c", in_shell) == (name == "martlet-kafka-image")
     finally:
         node.kill()
 

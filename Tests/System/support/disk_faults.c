@@ -25,6 +25,7 @@ struct control {
     _Atomic int32_t sync_error;     // of every sync
     _Atomic int32_t sync_delay_us;  // how long a sync takes at least
     _Atomic int64_t syncs;          // syncs so far, of files, folders and disks
+    _Atomic int64_t writes_hang;    // while not 0, writes do not return
     char only[256];                 // if not empty, only files fail whose path below the root contains this
 };
 
@@ -61,6 +62,7 @@ static ssize_t fail(int error) {
 
 ssize_t pwritev(int fd, const struct iovec *pieces, int count, off_t position) {
     if (!concerns(fd)) return REAL(pwritev)(fd, pieces, count, position);
+    while (control->writes_hang) usleep(1000);
     if (control->write_error) return fail(control->write_error);
     int64_t space = control->space;
     if (space < 0) return REAL(pwritev)(fd, pieces, count, position);

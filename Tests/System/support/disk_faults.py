@@ -6,8 +6,8 @@ import subprocess
 
 SOURCE = pathlib.Path(__file__).with_suffix(".c")
 FIELDS = {"space": (0, "q"), "write_error": (8, "i"), "read_error": (12, "i"), "sync_error": (16, "i"),
-          "sync_delay_us": (20, "i"), "syncs": (24, "q")}
-ONLY = 32
+          "sync_delay_us": (20, "i"), "syncs": (24, "q"), "writes_hang": (32, "q")}
+ONLY = 40
 SIZE = ONLY + 256
 
 

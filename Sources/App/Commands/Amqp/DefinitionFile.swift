@@ -1,4 +1,4 @@
-// Parses a RabbitMQ definitions file for `martlet amqp import` into its object lists (users, queues and so on) and
+// Parses a RabbitMQ definitions file for an import into its object lists (users, queues and so on) and
 // selects the target virtual host. The broker validates the objects.
 
 import Basics
@@ -26,8 +26,8 @@ struct DefinitionFile {
     private(set) var unknownKeys: [(name: String, line: Int, note: String)] = []
 
     /// `path` may be `-` for standard input. `host` is the virtual host given with `-p`.
-    init(path: String, host: String?) throws {
-        text = LenientJson(try TextFile.read(path), name: path == "-" ? "the input" : path.printable)
+    init(path: String, host: String?, limit: Int = TextFile.maxSize) throws {
+        text = LenientJson(try TextFile.read(path, limit: limit), name: path == "-" ? "the input" : path.printable)
         document = try text.read()
         guard case .members(let fields) = document else {
             throw text.failure(

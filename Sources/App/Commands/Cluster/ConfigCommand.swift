@@ -36,11 +36,12 @@ package enum ConfigCommand {
 
     @Sendable private static func run(_ arguments: Arguments) throws {
         let json = try arguments.wantsJson()
-        let node: NodeConfiguration
+        var node: NodeConfiguration
         do {
             var options = try BrokerOptions(arguments)
             options.refusesUnknown = arguments.has("--strict")
             node = try options.configuration()
+            if try StartupDefinitions(node)?.replacesDefaultUser(of: node) == true { node.disableDefaultUser() }
         } catch let invalid as InvalidConfiguration {
             if json { try TextTable.printText(errorDocument(invalid.problems).encoded + "\n") }
             throw Failure("\(invalid)")

@@ -45,7 +45,7 @@ enum NodeHealth {
         return isHealthy ? 0 : Failure.Code.failure.rawValue
     }
 
-    private static func address(_ arguments: Arguments) throws -> SocketAddress {
+    static func address(_ arguments: Arguments) throws -> SocketAddress {
         let key = NodeConfiguration.adminListenerKey
         var values = parseEnvironment(Process.environmentVariables)
         // In the container image, a mounted configuration file may change the listener address.

@@ -11,6 +11,7 @@
 //     rights/HOST/USER                               a table: configure, write, read
 //     topic-rights/HOST/USER/EXCHANGE                a table: write, read
 //     guest-policy                                   written by the controller, see `GuestPolicy`
+//     startup-hash                                   identifies the definitions last imported at startup
 //
 // Every other queue is a topic whose `martlet.amqp.declaration` setting holds its table. A binding is valid only while
 // its IDs match the current source and destination, so it never outlives either.
