@@ -64,7 +64,7 @@ package struct DelayControlRecord: Hashable, Sendable {
     package enum Content: Hashable, Sendable {
         case delayHeader(DelayedBatchHeader)
         case release(Release)
-        /// The target has stored the last release.
+        /// The last release needs no resend: the target stored it or was deleted, or a log repair removed its records.
         case releaseCompleted
         /// Cancels the pending records at these offsets.
         case cancel([Int64])

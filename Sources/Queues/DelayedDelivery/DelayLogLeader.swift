@@ -157,7 +157,8 @@ final class DelayLogLeader {
 
     // MARK: Reading
 
-    /// Runs a scan on the thread pool. The result is nil if it failed or the state was dropped meanwhile.
+    /// Runs a scan on the thread pool. The result is nil if it failed, the leader epoch changed, or the state was
+    /// dropped meanwhile.
     func runScan<Work: LogScan>(_ work: Work, completion: @escaping (Work?) -> Void) {
         let finish = Confined(
             { [self, generation] (result: Result<Work, LogReadError>) in

@@ -114,7 +114,7 @@ package final class LocalShareGroups {
             completion: completion)
     }
 
-    /// Handles ShareAcknowledge. Completes when the acknowledgements are stored.
+    /// Handles ShareAcknowledge. Completes when the acknowledgements are stored, are rejected, or their write fails.
     package func acknowledge(_ request: ShareRequest, completion: @escaping (ShareOutcome) -> Void) {
         runOnOwner(
             request.client.groupId,

@@ -5,8 +5,9 @@
 // a leader change, an offset reset or idleness closes it. One state write is in flight at a time, and later changes
 // share the next.
 //
-// Failures: coordinator errors are retried with backoff, and members keep their records. A fencing error closes the
-// share partition. State that refers to records that the log has lost is truncated before anything is delivered.
+// Failures: state reads and writes are retried with backoff, but members' acknowledgements in a failed write are
+// dropped and get an error; their records stay acquired. A fencing error closes the share partition. State that refers
+// to records that the log has lost is truncated before anything is delivered.
 //
 // Owner: the group's loop.
 
@@ -82,7 +83,7 @@ final class SharePartitionLeader {
     /// Whether the pool is reading record keys, priorities and TTLs.
     var isReadingTraits = false
     var hasReadTraits = false
-    /// The error from the last `readTraits` call, kept until a fetch reports it.
+    /// The error from the last `readTraits` call, kept for 10 seconds or until a fetch reports it.
     var traitsError: ErrorCode?
     var sparseBatches = SparseBatches()
 

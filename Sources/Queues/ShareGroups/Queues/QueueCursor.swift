@@ -3,6 +3,7 @@
 //
 // `partition.window` holds the per-record states. A ready record can be delivered now; an acquired one is unacked, with
 // no lock timeout. Changes apply in memory immediately, and `store` persists them at the share coordinator.
+// Acquisitions are never stored.
 //
 // Owner: the queue loop.
 
@@ -134,7 +135,8 @@ package final class QueueCursor {
         partition.store { completion($0.code == .none ? .success(()) : .failure($0)) }
     }
 
-    /// Unloads the share partition. Its acquired records are ready again after the next load.
+    /// Unloads the share partition without storing pending changes. Its acquired records are ready again after the next
+    /// load.
     package func close() {
         partition.cursor = nil
         partition.group.remove(partition)

@@ -159,7 +159,7 @@ final class QueueRetention {
         } completion: { [self, partition] found in
             isMeasuring = false
             guard !isClosed else { return }
-            // After a failure, the next update measures again.
+            // A failed measurement is repeated only after the backlog range changes or `applySettings` runs.
             if let found { apply(found, of: backlog) }
             partition.update()
         }

@@ -1,5 +1,5 @@
-// The error of a `ShareStateClient` call: the share coordinator rejected it, or stayed unavailable until the retry
-// deadline.
+// The error of a `ShareStateClient` call: the share coordinator rejected it or stayed unavailable until the retry
+// deadline, or too many calls were queued. A call that timed out may still have taken effect.
 
 package import KafkaProtocol
 

@@ -105,7 +105,7 @@ extension ShareSettings {
         effects.isDeliverable = effects.isDeliverable || run.status.isDeliverable
     }
 
-    /// Archives or dead-letters a record immediately, without waiting for a state write.
+    /// Marks a record as archived or archiving in memory. Its dead letter is written only after that state is stored.
     func discard(_ status: inout InFlightState, cause: DeadLetterCause) {
         status.archive()
         status.cause = cause

@@ -10,8 +10,8 @@
 // With a dead-letter topic, records pass through `archiving` before `archived`.
 //
 // This is a value without I/O or locks. Its driver, `SharePartitionLeader`, reads the log, stores the writes and runs
-// the timers on one event loop. An acknowledgement takes effect when it is stored, and is rolled back if the write
-// fails. A lock timeout takes effect immediately.
+// the timers on one event loop. An acknowledgement takes effect when it is stored, and is rolled back in memory if the
+// write fails, although a write that timed out may have been stored. A lock timeout takes effect immediately.
 //
 // A record is complete (final, finished) once it is acknowledged or archived. `runs` stores the window as ranges of
 // equal state. A holder is the ID of one member on one connection.

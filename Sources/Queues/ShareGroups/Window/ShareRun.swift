@@ -16,7 +16,8 @@ package enum AcknowledgeType: Int8, Sendable {
     case renew
 }
 
-/// Why a record was dead-lettered or discarded. The raw values are stored.
+/// Why a record was dead-lettered or discarded. Only `expired` and `overflow` are stored, as raw values, while the
+/// record is archiving. A new leader infers the other causes from the delivery count.
 package enum DeadLetterCause: Int8, CaseIterable, Sendable {
     case rejected = 0
     case tooManyDeliveries

@@ -2,14 +2,15 @@
 
 import Basics
 
-/// The backoff before a record is redelivered after a release or lock timeout.
+/// The backoff before a record is redelivered after a release or lock timeout. With any policy, the retry time is
+/// stored and survives a leader change.
 package enum ShareRetryPolicy: Hashable, Sendable {
     case immediate
     /// The same delay after each failure.
     case fixed(Duration)
     /// A delay that doubles with each failure (KIP-1395).
     case exponential(Duration, max: Duration)
-    /// One delay per failure; the last one repeats. The retry time is stored, and survives a leader change.
+    /// One delay per failure; the last one repeats.
     case levels([Duration])
 
     /// Whether records in backoff are exempt from the in-flight limit.
