@@ -26,7 +26,7 @@ def test_port_in_use_is_fatal_only_if_configured_explicitly(make_broker, tmp_pat
     log = [make_broker() for _ in range(2)][0].log
     until(lambda: log.read_text().count(" started ") == 2)
     text = log.read_text()
-    assert "its usual port is taken" in text and text.count("serving AMQP") + text.count("serving no AMQP") == 2
+    assert "the default port is in use" in text and text.count("serving AMQP") + text.count("AMQP listener disabled") == 2
     with socket.create_server(("127.0.0.1", port := free_port())):
         result = subprocess.run([BINARY, "broker", "--set", f"log.dirs={tmp_path}/other", "--set",
                                f"listeners=PLAINTEXT://127.0.0.1:{free_port()}", "--set", "martlet.admin.listener=", "--set",
@@ -34,7 +34,8 @@ def test_port_in_use_is_fatal_only_if_configured_explicitly(make_broker, tmp_pat
     assert result.returncode != 0 and f"AMQP://127.0.0.1:{port}" in result.stderr
 
 
-@pytest.mark.parametrize("value, expected_text", [("AMQPS://:5671", "AMQPS cannot have TLS"), ("5672", "such as AMQP://127.0.0.1:5672")])
+@pytest.mark.parametrize("value, expected_text", [
+    ("AMQPS://:5671", "cannot configure TLS on listener AMQPS"), ("5672", "such as AMQP://127.0.0.1:5672")])
 def test_invalid_listener_setting_is_explained(tmp_path, value, expected_text):
     result = subprocess.run([BINARY, "broker", "--set", f"log.dirs={tmp_path}", "--set", f"martlet.amqp.listeners={value}"],
                           capture_output=True, text=True, timeout=60)
@@ -53,7 +54,7 @@ def test_guest_can_authenticate_unless_the_node_has_an_authorizer(make_amqp):
                         "super.users=User:ANONYMOUS", "martlet.amqp.default.user=guest")
     with pytest.raises(ProbableAuthenticationError):
         connect(auth_broker)
-    assert "guest cannot log in at a node with an authorizer" in auth_broker.log.read_text()
+    assert "guest cannot log in without permissions because this node has an authorizer" in auth_broker.log.read_text()
 
 
 def test_wrong_protocol_header_is_answered_with_the_amqp_header(amqp):
@@ -67,7 +68,7 @@ def test_wrong_protocol_header_is_answered_with_the_amqp_header(amqp):
     (method(2, 60, 80, bytes(9)), "CHANNEL_ERROR - expected 'channel.open'"),
     (method(1, 50, 10, b"\0\0\x09a"), "FRAME_ERROR - a field is longer than its frame"),
     (method(1, 77, 1), "COMMAND_INVALID - unimplemented method"),
-    (b"\x01\0\x01\xff\xff\xff\xff", "FRAME_ERROR - a frame has 4294967303 bytes"),
+    (b"\x01\0\x01\xff\xff\xff\xff", "FRAME_ERROR - frame size 4294967303 exceeds the limit"),
     (b"\x03\0\x01\0\0\0\x01x\xce", "UNEXPECTED_FRAME - expected method frame"),
 ], ids=["open-twice", "not-open", "short", "unknown", "long", "body"])
 def test_invalid_frame_closes_only_its_connection(amqp, channel, frames, text):
@@ -79,7 +80,7 @@ def test_invalid_frame_closes_only_its_connection(amqp, channel, frames, text):
 
 def test_idle_client_receives_heartbeats_and_times_out(amqp):
     assert b"\x08\0\0\0\0\0\0\xce" in read_to_eof(opened(amqp, heartbeat=1))
-    assert "has sent no heartbeats" in amqp.log.read_text()
+    assert "missed heartbeats from the AMQP client" in amqp.log.read_text()
 
 
 def test_connection_metrics_limits_and_shutdown_apply_to_amqp(make_amqp):
@@ -87,7 +88,7 @@ def test_connection_metrics_limits_and_shutdown_apply_to_amqp(make_amqp):
     connection, metrics = connect(amqp), [BINARY, "cluster", "metrics", "listener_connections", "-b", amqp.address]
     assert re.search(r'listener="AMQP"\S* +1\n', subprocess.check_output(metrics, text=True))
     links = [opened(amqp) for _ in range(4)]
-    until(lambda: "closed a new connection beyond max.connections.per.ip" in amqp.log.read_text())
+    until(lambda: "closed a new connection that exceeded max.connections.per.ip" in amqp.log.read_text())
     amqp.stop()
     with pytest.raises(ConnectionClosedByBroker, match="CONNECTION_FORCED"):
         pump(connection, lambda: False)
@@ -286,7 +287,7 @@ def test_transaction_memory_is_charged_per_queue_and_does_not_block_publishers(m
     for _ in range(100):
         wide.queue_bind(declare(wide, temporary=True), "amq.fanout")
     wide.tx_select()
-    with pytest.raises(ChannelClosedByBroker, match="no room for this transaction"):
+    with pytest.raises(ChannelClosedByBroker, match="not enough queue memory for this transaction"):
         for _ in range(20):
             wide.basic_publish("amq.fanout", "", "")
         wide.tx_commit()
@@ -295,7 +296,7 @@ def test_transaction_memory_is_charged_per_queue_and_does_not_block_publishers(m
     count(held, "q")
     publish(channel, "q", bytes(10_000))
     assert count(channel, "q") == 1
-    with pytest.raises(ChannelClosedByBroker, match="no room for this transaction"):
+    with pytest.raises(ChannelClosedByBroker, match="not enough queue memory for this transaction"):
         publish(held, "q", "more")
         held.tx_commit()
     publish(channel, "q", "next")

@@ -37,7 +37,7 @@ def test_queue_commands_accept_any_name_type_and_virtual_host(amqp, channel):
     martlet(amqp, "amqp", "vhost", "add", "shop")
     martlet(amqp, "queue", "declare", "-p", "shop", ODD, "other", "--type", "quorum", "--arg", "x-max-length=9")
     martlet(amqp, "queue", "declare", "events", "--type", "stream")
-    martlet(amqp, "queue", "declare", "tried", "--tries", "3")
+    martlet(amqp, "queue", "declare", "tried", "--max-attempts", "3")
     declare(channel, "passing", temporary=True)
     channel.basic_consume("tried", print)
     for location in [("-p", "shop", ODD), ("passing",), ("events",)]:
@@ -80,7 +80,7 @@ def test_exchange_commands_route_as_documented(amqp, channel, tmp_path):
     martlet(amqp, "queue", "unbind", "failed", "amq.headers")
     martlet(amqp, "exchange", "unbind", "amq.headers", "orders", "us.#")
     code, text = failure(amqp, "exchange", "publish", "orders", "-K", ":", input="us.new:1\nus.paid:2\n")
-    assert code == 1 and "1 of 2 messages reached no queue" in text
+    assert code == 1 and "1 of 2 messages could not be routed to a queue" in text
     assert "reserved prefix" in failure(amqp, "exchange", "declare", "amq.mine")[1]
     assert failure(amqp, "exchange", "delete", "orders", "--if-unused", "-y")[0] == 1
     martlet(amqp, "exchange", "delete", "orders", "-y")
@@ -90,16 +90,16 @@ def test_exchange_commands_route_as_documented(amqp, channel, tmp_path):
 def test_user_permission_and_connection_commands(amqp):
     assert failure(amqp, "amqp", "user", "set", "ann", "secret")[0] == 2
     password = martlet(amqp, "amqp", "user", "set", "ann", "--tags", "monitoring").stdout.strip()
-    martlet(amqp, "amqp", "rights", "set", "ann", ".*", ".*", ".*")
-    martlet(amqp, "amqp", "rights", "set", "ann", "--exchange", "amq.topic", "^eu", ".*")
-    assert listed(amqp, "amqp", "rights", "list", "--topics")[0]["write"] == "^eu"
+    martlet(amqp, "amqp", "permissions", "set", "ann", ".*", ".*", ".*")
+    martlet(amqp, "amqp", "permissions", "set", "ann", "--exchange", "amq.topic", "^eu", ".*")
+    assert listed(amqp, "amqp", "permissions", "list", "--topics")[0]["write"] == "^eu"
     connection = log_in(amqp, "ann", password)
     with pytest.raises(ChannelClosedByBroker, match="ACCESS_REFUSED"):
         refused = log_in(amqp, "ann", password).channel()
         refused.basic_publish("amq.topic", "us", "")
         refused.basic_qos()
     refused.connection.close()
-    martlet(amqp, "amqp", "rights", "delete", "ann", "--topics")
+    martlet(amqp, "amqp", "permissions", "delete", "ann", "--topics")
     own = connection.channel()
     own.basic_qos(prefetch_count=7)
     own.basic_consume(declare(own, "jobs"), print)
@@ -217,13 +217,13 @@ def test_import_accepts_lenient_json_and_reports_the_position_of_syntax_errors(a
 def test_rabbitmq_command_suggests_the_martlet_equivalent():
     for typed, ours in {
         "list_queues name messages": "queue list", "rabbitmqctl add_user ann secret": "amqp user set",
-        "rabbitmqctl -n rabbit@a -p shop purge_queue jobs": "queue purge", "amqp set_permissions": "amqp rights set",
+        "rabbitmqctl -n rabbit@a -p shop purge_queue jobs": "queue purge", "amqp set_permissions": "amqp permissions set",
         "rabbitmqadmin declare queue name=a": "queue declare", "rabbitmqadmin queues list": "queue list",
         "rabbitmqadmin definitions export": "amqp export", "rabbitmq-diagnostics -q ping": "cluster health",
         "rabbitmqctl list_operator_policies": "amqp policy list --operator", "rabbitmqctl": "amqp",
     }.items():
         result = subprocess.run([BINARY, *typed.split()], capture_output=True, text=True)
-        assert result.returncode == 2 and f"martlet {ours} does that" in result.stderr and "secret" not in result.stderr, typed
+        assert result.returncode == 2 and f"use martlet {ours} instead" in result.stderr and "secret" not in result.stderr, typed
 
 
 def test_requests_and_responses_may_exceed_the_protocol_string_limit(amqp):

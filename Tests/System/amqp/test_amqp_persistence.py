@@ -104,7 +104,7 @@ def test_kafka_producers_consumers_and_share_consumers_use_the_same_queue(amqp, 
     martlet(amqp, "queue", "delete", "made", "-y")
     pump(channel.connection, lambda: not channel.consumer_tags)
     martlet(amqp, "topic", "create", "queue.plain")
-    with pytest.raises(ChannelClosedByBroker, match="needs the topic queue.plain, which is something else"):
+    with pytest.raises(ChannelClosedByBroker, match="needs the topic queue.plain, which already exists for another purpose"):
         declare(channel, "plain")
 
 
@@ -183,7 +183,7 @@ def test_permissions_are_enforced_per_virtual_host(amqp, channel):
         return connect(amqp, credentials=pika.PlainCredentials("alice", secret), virtual_host=host)
     assert "martlet amqp vhost add" in martlet(amqp, "amqp", "rights", "set", "-p", "shop", "alice", "", "", "", check=False).stderr
     martlet(amqp, "amqp", "vhost", "add", "shop")
-    assert "no regular expression" in martlet(amqp, "amqp", "rights", "set", "alice", "(", "", "", check=False).stderr
+    assert "not a valid regular expression" in martlet(amqp, "amqp", "rights", "set", "alice", "(", "", "", check=False).stderr
     martlet(amqp, "amqp", "rights", "set", "-p", "shop", "alice", "^(?!secret)", "amq.default", "^mine")
     with pytest.raises(ProbableAuthenticationError):
         alice(secret="wrong")
@@ -212,7 +212,8 @@ def test_policy_applies_to_existing_queues_and_is_exported_with_them(amqp, chann
     channel.queue_bind(declare(channel, "letters"), "dead", "k", {"n": 1.5})
     channel.queue_bind(declare(channel, temporary=True), "dead")
     publish(channel, declare(channel, "jobs", max_length=3), *"abc")
-    assert "no 'max-lenght' in policies" in martlet(amqp, "amqp", "policy", "set", "p", "", '{"max-lenght": 1}', check=False).stderr
+    output = martlet(amqp, "amqp", "policy", "set", "p", "", '{"max-lenght": 1}', check=False).stderr
+    assert "unsupported policy key 'max-lenght'" in output
     martlet(amqp, "amqp", "policy", "set", "high", "^jo", '{"max-length": 1, "dead-letter-exchange": "dead"}', "--priority", "2")
     martlet(amqp, "amqp", "policy", "set", "low", "bs$", '{"max-length": 0}')
     until(lambda: count(channel, "letters") == 2)

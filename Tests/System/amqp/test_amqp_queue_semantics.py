@@ -54,7 +54,7 @@ def test_at_least_once_dead_lettering_waits_for_capacity_and_delivers_once_per_q
     publish(channel, declare(channel, "full", max_length=1, overflow="reject-publish"), "first")
     publish(channel, "q", "letter")
     reject(channel, "q")
-    until(lambda: "dead letters of an at-least-once queue wait" in amqp.log.read_text())
+    until(lambda: "at-least-once dead-lettering is blocked" in amqp.log.read_text())
     for queue in ["full", declare(channel, "free")]:
         channel.queue_bind(queue, "amq.fanout")
     until(lambda: count(channel, "free") == 1)

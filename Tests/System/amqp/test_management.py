@@ -281,7 +281,7 @@ def test_definitions_round_trip_through_import_and_export(amqp, api):
     plan = api("POST", "definitions?plan=true", definitions)
     assert [row["name"] for row in plan if row["action"] == "skip"] == ["shovel s", "odd", "odd to q"] and api("GET",
         "queues") == []
-    assert "all is imported but 3" in api("POST", "definitions", definitions, expect=400)["reason"]
+    assert "imported all but 3" in api("POST", "definitions", definitions, expect=400)["reason"]
     for name in ("md5", "sha256", "sha512"):
         assert count(login(amqp, name, host="shop").channel(), "q") == 0
     for name in ("sha256", "certificate"):
@@ -362,8 +362,9 @@ def test_queue_commands_remove_only_the_requested_messages(amqp, api):
     for _ in range(2):
         assert martlet(amqp, "queue", "get", "orders", "--requeue").stdout == "ready\n"
     martlet(amqp, "queue", "delete", "queue.orders", "--if-exists", "-y")
-    assert "the topic of the queue 'orders'" in martlet(amqp, "queue", "purge", "queue.orders", "-y", check=False).stderr
+    assert "the backing topic of queue 'orders'" in martlet(amqp, "queue", "purge", "queue.orders", "-y", check=False).stderr
     assert api.length("orders") == (1, 1)
     martlet(amqp, "queue", "purge", "orders", "-y")
     assert api.length("orders") == (0, 1)
-    assert "keeps its password" in martlet(amqp, "amqp", "user", "set", "guest", "--no-password", check=False).stderr
+    output = martlet(amqp, "amqp", "user", "set", "guest", "--no-password", check=False).stderr
+    assert "cannot clear the password of 'guest'" in output

@@ -35,10 +35,10 @@ def test_missing_tls_or_sasl_error_names_the_client_property(make_tls_broker, tm
         assert code == 5 and "-X security.protocol=SASL_PLAINTEXT" in last and output.count("\n") <= 2, output
         login = ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", "sasl.username=alice"]
         code, last, _ = list_topics(auth_broker.sasl_address, *login, "sasl.password=wrong")
-        assert code == 4 and "the login failed: Authentication failed" in last, last
-        assert auth_broker.log.read_text().count("refused a login") == 1
+        assert code == 4 and "authentication failed: Authentication failed" in last, last
+        assert auth_broker.log.read_text().count("authentication failed") == 1
         code, last, _ = list_topics(auth_broker.address, *login, "sasl.password=wrong")
-        assert code == 4 and "takes no logins" in last, last
+        assert code == 4 and "SASL is not enabled on this listener" in last, last
     finally:
         auth_broker.kill()
 
@@ -85,15 +85,17 @@ def test_authorization_error_suggests_the_acl_command(restricted, tmp_path):
     restricted.admin("topic", "create", "orders")
     restricted.admin("acl", "add", "--allow", "alice", "--operation", "describe", "--topic", "orders")
     for args, cause in [
-            (("produce", "orders", tmp_path / "apple"), "alice may not write topic orders ("),
-            (("consume", "orders", "-e"), "alice may not read topic orders (TOPIC_AUTHORIZATION_FAILED)"),
-            (("consume", "orders", "-g", "the bills", "-e"), "alice may not read group the bills (GROUP_AUTHORIZATION_FAILED)"),
-            (("topic", "set", "orders", "flush.ms=1s"), "alice may not alter-configs topic orders (TOPIC_AUTHORIZATION_FAILED)"),
-            (("topic", "create", "more"), "alice may not create topic more (TOPIC_AUTHORIZATION_FAILED)"),
-            (("acl", "list"), "alice may not describe the cluster (CLUSTER_AUTHORIZATION_FAILED)")]:
+            (("produce", "orders", tmp_path / "apple"), "alice is not authorized to write topic orders ("),
+            (("consume", "orders", "-e"), "alice is not authorized to read topic orders (TOPIC_AUTHORIZATION_FAILED)"),
+            (("consume", "orders", "-g", "the bills", "-e"),
+             "alice is not authorized to read group the bills (GROUP_AUTHORIZATION_FAILED)"),
+            (("topic", "set", "orders", "flush.ms=1s"),
+             "alice is not authorized to alter-configs topic orders (TOPIC_AUTHORIZATION_FAILED)"),
+            (("topic", "create", "more"), "alice is not authorized to create topic more (TOPIC_AUTHORIZATION_FAILED)"),
+            (("acl", "list"), "alice is not authorized to describe the cluster (CLUSTER_AUTHORIZATION_FAILED)")]:
         output = run(address, "alice", *args, code=4)
         assert cause in output, output
-        remedy = re.search("an administrator allows it by: (martlet acl add --allow alice .*)", output)[1]
+        remedy = re.search("an administrator can grant access with: (martlet acl add --allow alice .*)", output)[1]
         login = ["-X security.protocol=SASL_PLAINTEXT", "-X sasl.mechanism=PLAIN", "-X sasl.username=admin",
                  "-X sasl.password=top-secret"]
         subprocess.run(

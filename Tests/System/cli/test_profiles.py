@@ -74,7 +74,7 @@ def test_password_is_prompted_for_on_a_terminal(martlet, tmp_path):
         env=os.environ | {"HOME": str(tmp_path / "home"), "XDG_CONFIG_HOME": ""})
     os.close(theirs)
     shown = b""
-    while b"Password of ann: " not in shown:
+    while b"Password for ann: " not in shown:
         shown += os.read(ours, 1000)
     os.write(ours, "p\\w= ä\\\u0301\n".encode())
     try:
@@ -91,18 +91,19 @@ def test_password_is_prompted_for_on_a_terminal(martlet, tmp_path):
 
 
 @pytest.mark.parametrize("args, reason", [
-    (["add", "../x", "-b", "a:1"], "cannot be the name of a profile"),
+    (["add", "../x", "-b", "a:1"], "is not a valid profile name"),
     (["add", "x"], "-b is missing"),
     (["add", "x", "-b", "a:1", "-X", "sasl.password=secret"], "--secret sasl.password=FILE"),
     (["add", "x", "-b", "a:1", "-X", "sasl.usernam=a"], "did you mean sasl.username?"),
-    (["add", "x", "-b", "a:1", "-X", "sasl.username=a"], "--password-file is missing"),
+    (["add", "x", "-b", "a:1", "-X", "sasl.username=a"], "cannot prompt for the password"),
     (["add", "x", "-b", "a:1", "-X", "security.protocol=TLS"], "SASL_SSL"),
     (["add", "x", "-b", "a:1", "--password-file", "nowhere"], "nowhere"),
-    (["add", "x", "-b", "a:1", "--password-file", "empty-line"], "has no password in its first line"),
+    (["add", "x", "-b", "a:1", "--password-file", "empty-line"], "has no password on its first line"),
     (["add", "x", "-b", "a:1", "--password-file", "long"], "is larger than 64 KiB"),
-    (["add", "x", "-b", "a:1", "-X", "security.protocol=SSL", "-X", "ssl.truststore.location=nowhere"], "there is no such file"),
-    (["use", "x"], "there is no profile x; there are none"),
-    (["remove", "x"], "there is no profile x"),
+    (["add", "x", "-b", "a:1", "-X", "security.protocol=SSL", "-X", "ssl.truststore.location=nowhere"],
+     "no such file or directory"),
+    (["use", "x"], "profile x does not exist; no profiles are defined"),
+    (["remove", "x"], "profile x does not exist"),
 ])
 def test_invalid_profile_command_fails_immediately(martlet, tmp_path, args, reason):
     (tmp_path / "empty-line").write_text("\nsecret\n")

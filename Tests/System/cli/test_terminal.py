@@ -108,7 +108,7 @@ def test_interrupted_produce_flushes_records_and_reports_where_to_resume(broker)
     stored, output = reader.communicate(timeout=60)
     os.close(theirs)
     assert reader.returncode == 130
-    assert output.decode().endswith("interrupted; 1000 records stored, up to line 1000 of the input; continue after it\n")
+    assert output.decode().endswith("interrupted; 1000 records stored, up to line 1000 of the input; resume after that point\n")
     assert len((first + stored).splitlines()) == 1000
     assert martlet(broker, "consume", "t", "-e").split() == [b"%d" % number for number in range(1, 1001)]
 

@@ -96,4 +96,4 @@ def test_doctor_reports_allow_everyone_if_no_acl_found(make_broker):
         "allow.everyone.if.no.acl.found=true")
     findings = json.loads(run(broker, "doctor", "-o", "json"))
     [found] = [finding for finding in findings if finding["kind"] == "open-to-everybody"]
-    assert "that no rule names" in found["text"] and "allow.everyone.if.no.acl.found=false" in found["remedy"]
+    assert "that have no ACL" in found["text"] and "allow.everyone.if.no.acl.found=false" in found["remedy"]

@@ -82,7 +82,7 @@ def test_cluster_is_rebalanced_after_adding_and_losing_a_node(make_node):
     assert producer.flush(120) == 0
     writers = [Writer(addresses(four), "live", partition, pace=0.05) for partition in range(4)]
     try:
-        assert "the balance is off\nfor a plan that moves nothing" in martlet(four, "cluster", "balance")
+        assert "the balancer is off\nto get a plan without moving anything" in martlet(four, "cluster", "balance")
         add_node(four, new)
         rest = lose_node(five_nodes)
     finally:
@@ -101,7 +101,7 @@ def add_node(four, new):
     assert plan["cost"]["bytes"] == sum(move["bytes"] for move in plan["moves"]) > 0
     assert any(move["to"] == 5 and move["reason"] == "disk" for move in plan["moves"]) and log_bytes(new) == 0
     until(lambda: all(text in martlet([new], "cluster", "balance") for text in ("0.0% -> ", "disk: broker ", "cost: ")))
-    until(lambda: "The balance suggests to move" in send_request(admin_port(new), "/console/balance")[2].decode())
+    until(lambda: "The balancer proposes to move" in send_request(admin_port(new), "/console/balance")[2].decode())
     started = time.monotonic()
     martlet(four, "cluster", "set", "martlet.balance=on")
 
@@ -142,8 +142,8 @@ def test_broker_stays_drained_until_the_drain_is_canceled(make_node):
     martlet(two, "cluster", "drain", "2", "--execute")
     wait_for_state(two, "balanced", lambda brokers: brokers[2]["state"] == "drained" and brokers[1]["now"]["leaders"] == 4)
     martlet(two, "cluster", "set", "--node", "2", "martlet.balance.drain=replicas")
-    until(lambda: "the balance cannot make 4 moves away from lost or drained brokers" in martlet(two, "cluster", "health"))
-    assert "led-0 cannot move: broker 2 is drained, and no broker" in martlet(two, "cluster", "balance")
+    until(lambda: "the balancer cannot make 4 moves away from lost or drained brokers" in martlet(two, "cluster", "health"))
+    assert "led-0 cannot move: broker 2 is drained, and no other eligible broker" in martlet(two, "cluster", "balance")
     martlet(two, "cluster", "drain", "2", "--cancel")
     wait_for_state(two, "balanced", lambda brokers: 2 in brokers and brokers[2]["now"]["leaders"] == 2)
     martlet(two, "cluster", "set", "--node", "2", "martlet.balance=off", code=1)

@@ -16,7 +16,7 @@ def test_log_directory_of_another_node_or_cluster_is_rejected(make_broker):
     broker = make_broker()
     assert "use" in startup_error(broker)
     broker.stop()
-    remedy = ". If a node ran here alone and nobody needs its topics, stop it and empty the directory"
+    remedy = ". If the data is from a standalone node and you do not need its topics, stop that node and empty the directory"
     assert f"{broker.directory} belongs to node 1, but node.id is 7{remedy}" in startup_error(broker, "node.id=7")
     output = startup_error(broker, "cluster.id=AAAAAAAAAAAAAAAAAAAAAQ")
     assert f"{broker.directory} belongs to cluster " in output and f"but cluster.id is AAAAAAAAAAAAAAAAAAAAAQ{remedy}" in output
@@ -25,7 +25,7 @@ def test_log_directory_of_another_node_or_cluster_is_rejected(make_broker):
 
 
 def test_standalone_node_warns_that_configured_voters_are_ignored(make_broker):
-    warning = "controller.quorum.voters has no effect: the metadata log names other voters"
+    warning = "controller.quorum.voters has no effect: the metadata log contains a different voter set"
     broker = make_broker()
     broker.stop()
     assert warning not in broker.log.read_text()

@@ -60,7 +60,7 @@ def test_storage_format_validates_and_applies_kraft_version(make_node, cluster):
     refused = format("--feature", "kraft.version=1")
     assert refused.returncode != 0 and "--standalone" in refused.stderr
     refused = format("--feature", "kraft.version=2", "--standalone")
-    assert refused.returncode != 0 and "levels 0 to 1" in refused.stderr
+    assert refused.returncode != 0 and "must be 0 or 1" in refused.stderr
     result = format("--feature", "kraft.version=0")
     assert result.returncode == 0, result.stderr
     found = json.loads(subprocess.run(

@@ -120,7 +120,7 @@ def test_node_waiting_for_quorum_reports_the_missing_voters(make_node):
     until(lambda: is_open(ports[0]))
     report = json.loads(martlet([node], "cluster", "health", "--timeout", "1s", "-o", "json", code=12))
     assert [problem["kind"] for problem in report["problems"]] == ["no-quorum"] and node.address in report["problems"][0]["text"]
-    missing = f"voters that do not respond: 2 (127.0.0.1:{ports[1]}), 3 (127.0.0.1:{ports[2]})"
+    missing = f"unresponsive voters: 2 (127.0.0.1:{ports[1]}), 3 (127.0.0.1:{ports[2]})"
     until(lambda: missing in node.log.read_text(), 30)
 
 
@@ -222,13 +222,13 @@ def test_lost_voter_is_reported_by_console_health_doctor_and_metrics(make_node):
     for node in [*brokers, voter]:
         node.start()
     healthy(brokers)
-    until(lambda: "All is well" in console(brokers[0]), 30)
+    until(lambda: "Cluster healthy" in console(brokers[0]), 30)
     voter.kill()
-    lost = until(lambda: (page := console(brokers[0])) and "Voter 3 does not follow" in page and page, 60)
-    assert "All is well" not in lost
+    lost = until(lambda: (page := console(brokers[0])) and "Voter 3 is not fetching" in page and page, 60)
+    assert "Cluster healthy" not in lost
     report = json.loads(martlet(brokers, "cluster", "health", "-o", "json", code=10))
     assert [problem["kind"] for problem in report["problems"]] == ["silent-voter"]
-    assert "the cluster has 1 problem at the moment: voter 3 does not follow" in martlet(brokers, "doctor", code=1)
+    assert "the cluster currently has 1 problem: voter 3 is not fetching" in martlet(brokers, "doctor", code=1)
     # If the lost voter was the quorum leader, its successor measures the silence from its own election.
     until(lambda: voter_silence(brokers, 3) > 10, 60)
 
@@ -242,6 +242,6 @@ def test_health_summarizes_a_down_broker_in_a_few_lines(three_nodes):
     kinds = ["fenced-broker", "silent-voter", "under-replicated"]
     output = until(lambda: (lines := martlet(three_nodes[:2], "cluster", "health", "--no-headers", code=10).splitlines())
                  and [line.split()[0] for line in lines] == kinds and lines, 60)
-    assert "40 partitions lack the replica on broker 3" in output[2] and "look at its log, and start it" in output[0]
+    assert "40 partitions have an out-of-sync replica on broker 3" in output[2] and "check its log and start it" in output[0]
     every = martlet(three_nodes[:2], "cluster", "health", "--all", "--no-headers", code=10).splitlines()
-    assert len(every) == 42 and "wide-7 lacks the replica on broker 3" in "\n".join(every)
+    assert len(every) == 42 and "wide-7 has an out-of-sync replica on broker 3" in "\n".join(every)

@@ -41,7 +41,8 @@ def test_command_sent_to_a_controller_port_explains_the_mistake(make_node):
 
     for args in (["cluster", "health"], ["topic", "list"], ["consume", "t", "-e"], ["consume", "t", "-g", "g"]):
         result = run_on_controller(*args)
-        assert result.returncode == 2 and "port of a controller" in result.stderr and "martlet cluster quorum" in result.stderr, (
+        assert result.returncode == 2, result
+        assert "this is a controller port" in result.stderr and "martlet cluster quorum" in result.stderr, (
             result
         )
     assert "leader" in run_on_controller("cluster", "quorum").stdout
@@ -93,7 +94,7 @@ def test_late_broker_catches_up_from_a_snapshot(nodes, make_node):
     late.start()
     until(lambda: len(live(late.address)) == 4)
     assert {f"topic-{number}" for number in range(40)} <= topics(late)
-    assert "installs a snapshot" in late.log.read_text()
+    assert "installing a snapshot" in late.log.read_text()
     create(late, "made-by-the-late-one")
 
 
@@ -153,7 +154,7 @@ def test_broker_with_the_wrong_cluster_id_logs_the_cause_and_exits(make_node):
         controller_quorum_bootstrap_servers=f"127.0.0.1:{port}", cluster_id=other, initial_broker_registration_timeout_ms=2000)
     foreign.start()
     assert foreign.process.wait(timeout=60) == 1
-    assert f"a controller of another cluster responds at 127.0.0.1:{port}" in foreign.log.read_text()
+    assert f"the controller at 127.0.0.1:{port} belongs to another cluster" in foreign.log.read_text()
 
 
 def test_observer_controller_auto_joins_the_voters(make_node, cluster):

@@ -51,7 +51,7 @@ def test_all_config_errors_are_reported_at_once_and_as_json(tmp_path):
     file.write_text("num.partition=3\nlog.segment.bytes=1GB\nzookeeper.connect=localhost:2181\nlog.dirs=~/data\n")
     result = martlet("config", "check", file, "-o", "json")
     assert result.returncode == 1
-    assert "write log.segment.bytes=1073741824" in result.stderr and f"{file}:4: log.dirs" in result.stderr
+    assert "use log.segment.bytes=1073741824" in result.stderr and f"{file}:4: log.dirs" in result.stderr
     errors = json.loads(result.stdout)["errors"]
     assert [error["place"] for error in errors] == [f"{file}:{line}" for line in (1, 2, 3, 4)]
     # Starting a broker with this file creates nothing on disk.
@@ -68,7 +68,16 @@ def test_unknown_settings_share_one_warning_and_fail_in_strict_mode(tmp_path):
     values = {value["name"]: value["support"] for value in json.loads(result.stdout)["values"]}
     assert values["own.plug.in"] == "unknown"
     strict = martlet("config", "check", file, "--strict")
-    assert strict.returncode == 1 and f"{file}:1: offsets.topic.min.isr: is an unknown key" in strict.stderr, strict
+    assert strict.returncode == 1 and f"{file}:1: offsets.topic.min.isr: is an unknown setting" in strict.stderr, strict
+
+
+@pytest.mark.parametrize("flag", ["--allow-unsupported", "--accept-unbuilt"])
+def test_unsupported_setting_requires_the_flag_or_its_old_name(tmp_path, flag):
+    file = tmp_path / "server.properties"
+    file.write_text("create.topic.policy.class.name=org.example.Policy\n")
+    refused = martlet("config", "check", file)
+    assert refused.returncode == 1 and "use --allow-unsupported" in refused.stderr, refused
+    assert martlet("config", "check", file, flag).returncode == 0
 
 
 def test_kubernetes_and_container_image_environment_variables_are_accepted(tmp_path):
@@ -88,7 +97,7 @@ def test_port_in_use_is_reported_before_storage_is_formatted(tmp_path):
         port = other.getsockname()[1]
         data = tmp_path / "data"
         result = martlet("broker", "--set", f"log.dirs={data}", "--set", f"listeners=PLAINTEXT://127.0.0.1:{port}")
-    assert result.returncode == 1 and f"127.0.0.1:{port}" in result.stderr and "another process uses the port" in result.stderr
+    assert result.returncode == 1 and f"127.0.0.1:{port}" in result.stderr and "the port is already in use" in result.stderr
     assert not (data / "meta.properties").exists() and not (data / "__cluster_metadata-0").exists()
 
 

@@ -44,7 +44,7 @@ def test_fatal_signal_is_logged(broker, number):
     broker.process.send_signal(number)
     assert broker.process.wait(timeout=30) == -number
     last = broker.log.read_text().splitlines()[-1]
-    assert " FATAL broker another process ended this one by a signal" in last
+    assert " FATAL broker killed by a signal from another process" in last
     assert f"signal={number.name} sender=" in last and " version=" in last
 
 

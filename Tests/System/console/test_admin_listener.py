@@ -108,10 +108,10 @@ def test_port_conflict_is_fatal_only_for_an_explicitly_configured_port(make_brok
         result = subprocess.run([BINARY, "broker", "--set", f"log.dirs={tmp_path}/x", "--set", "listeners=PLAINTEXT://127.0.0.1:0",
                                "--set", f"martlet.admin.listener=http://127.0.0.1:{taken}"], capture_output=True, text=True)
     assert result.returncode == 1 and f"http://127.0.0.1:{taken} (martlet.admin.listener)" in result.stderr
-    assert "another process uses the port" in result.stderr and not (tmp_path / "x").exists()
+    assert "the port is already in use" in result.stderr and not (tmp_path / "x").exists()
     first, second = make_broker(), make_broker()
     assert first.is_running() and second.is_running()
-    until(lambda: "runs without metrics and health by HTTP" in second.log.read_text())
+    until(lambda: "HTTP listener for metrics and health disabled" in second.log.read_text())
     silent = make_broker("martlet.admin.listener=")
     until(lambda: " started " in silent.log.read_text())
     assert silent.log.read_text().count("serves metrics") <= 1
@@ -121,7 +121,7 @@ def test_node_with_a_full_disk_is_live_but_not_ready(make_broker):
     broker = make_broker(SETTING, "martlet.disk.reserve.bytes=9000000000000000000")
     port = admin_port(broker)
     status, _, text = until(lambda: (a := send_request(port, "/healthz/ready")) and b"full" in a[2] and a)
-    assert status == 503 and b"producers are refused" in text
+    assert status == 503 and b"produce requests are rejected" in text
     assert send_request(port, "/healthz/live")[0] == 200
 
 
@@ -134,4 +134,4 @@ def test_node_without_a_quorum_is_live_but_not_ready(make_node):  # noqa: F811
     until(lambda: send_request(port, "/healthz/started")[0] == 200)
     assert send_request(port, "/healthz/live")[0] == 200
     status, _, text = send_request(port, "/healthz/ready")
-    assert status == 503 and b"waits for the controller" in text
+    assert status == 503 and b"waiting for the controller" in text

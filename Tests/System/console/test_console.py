@@ -23,15 +23,16 @@ from tls_fixtures import certificates, make_tls_broker  # noqa: F401
 
 def test_every_page_opens_without_browser_errors(shop, browser):
     screens = {
-        "": "All is well", "topics": "orders.dlq", "new-topic": "Replicas of each", "topic?name=orders": "order 999",
+        "": "Cluster healthy", "topics": "orders.dlq", "new-topic": "Replication factor", "topic?name=orders": "order 999",
         "topic-partitions?name=orders": "in sync", "topic-groups?name=orders": "billing",
-        "topic-settings?name=orders&all=1": "retention.ms", "topic-delayed?name=orders": "No record waits",
-        "topic-produce?name=orders": "Write the record", "topic-delete?name=orders": "1,000 records",
-        "record?name=orders&partition=0&offset=0": "trace", "groups": "billing", "group?name=billing": "Nobody reads",
-        "group-offsets?name=billing": "Go on reading", "brokers": "Broker 1", "balance": "The balance is off",
+        "topic-settings?name=orders&all=1": "retention.ms", "topic-delayed?name=orders": "No delayed records are pending",
+        "topic-produce?name=orders": "Produce record", "topic-delete?name=orders": "1,000 records",
+        "record?name=orders&partition=0&offset=0": "trace", "groups": "billing", "group?name=billing": "No active consumers",
+        "group-offsets?name=billing": "Reset to", "brokers": "Broker 1", "balance": "The balancer is off",
         "broker?id=1": "Log directories",
-        "transactions": "No producer uses transactions", "access": "Everybody may do everything", "users": "New user",
-        "quotas": "New limit", "clients": "martlet-console", "client-metrics": "Clients are not asked", "events": "orders.dlq",
+        "transactions": "No transactional producers found", "access": "All users have full access", "users": "Add a user",
+        "quotas": "New quota", "clients": "martlet-console", "client-metrics": "Add a subscription to collect client metrics",
+        "events": "orders.dlq",
     }
     screenshot_dir = os.environ.get("CONSOLE_PICTURES")
     for number, (screen, expected_text) in enumerate(screens.items()):
@@ -56,20 +57,20 @@ def test_diagnose_group_lag_and_reset_offsets_by_keyboard(shop, browser):
     assert "billing" in browser.text()
     browser.tab_to("billing")
     browser.press_and_wait()
-    assert "Nobody reads." in browser.text() and "900 records wait" in browser.text()
-    browser.tab_to("Move offsets")
+    assert "No active consumers." in browser.text() and "900 records are pending" in browser.text()
+    browser.tab_to("Reset offsets")
     browser.press_and_wait()
-    browser.tab_to("Show what would change")
+    browser.tab_to("Preview changes")
     browser.press_and_wait()
-    assert "Choose where the group shall go on reading." in browser.text()
-    browser.tab_to("at the first record")
+    assert "Select a position to reset to." in browser.text()
+    browser.tab_to("Earliest")
     browser.press(" ")
-    browser.tab_to("Show what would change")
+    browser.tab_to("Preview changes")
     browser.press_and_wait()
-    assert "Nothing is changed yet." in browser.text() and "again" in browser.text()
-    browser.tab_to("Move 1 offset")
+    assert "Nothing has been changed yet." in browser.text() and "will be replayed" in browser.text()
+    browser.tab_to("Reset 1 offset")
     browser.press_and_wait()
-    assert "1 offset moved." in browser.text() and "1,000 records wait" in browser.text()
+    assert "1 offset reset." in browser.text() and "1,000 records are pending" in browser.text()
     assert [line.split()[3] for line in run(shop, "offsets", "-g", "billing", "--no-headers").splitlines()] == ["0", "0", "0"]
 
 
@@ -104,21 +105,21 @@ def test_redrive_a_dead_letter_by_keyboard(shop, browser):
     browser.run("document.querySelector('td a').focus()")
     browser.press_and_wait()
     assert "This is a dead letter." in browser.text() and "no price" in browser.text()
-    browser.tab_to("Put back into orders")
+    browser.tab_to("Redrive to orders")
     browser.press_and_wait()
-    assert "orders has the record again" in browser.text()
+    assert "The record was appended to orders" in browser.text()
     found = [json.loads(line) for line in run(shop, "consume", "orders", "--offset", "start", "-e", "-o", "json").splitlines()]
     copies = [line for line in found if line["value"] == "order 7"]
     assert len(copies) == 2 and [copy["headers"] for copy in copies] == [[{"key": "trace", "value": "00007"}]] * 2
     # No later action redrives the record a second time.
-    browser.tab_to("Back to the dead letters")
+    browser.tab_to("Back to dead letters")
     browser.press_and_wait()
-    assert "No dead letter waits here." in browser.text()
+    assert "No pending dead letters." in browser.text()
     post(shop, "dead-letters?name=orders.dlq")
     post(shop, "record?name=orders.dlq&partition=0&offset=0", action="back")
     run(shop, "dlq", "redrive", "orders.dlq", "--execute")
     browser.open(shop.console + "record?name=orders.dlq&partition=0&offset=0")
-    assert "This dead letter was put back." in browser.text()
+    assert "This dead letter has been redriven." in browser.text()
     assert run(shop, "consume", "orders", "--offset", "start", "-e", "-f", "%s\n").splitlines().count("order 7") == 2
 
 
@@ -162,32 +163,32 @@ def test_share_group_pages_show_record_states_and_redrive_dead_letters(make_brok
 
     def is_shown():
         browser.open(console + "share-group?name=workers")
-        return "its next try in 59m" in browser.text() or "its next try in 1h" in browser.text()
+        return "next retry in 59m" in browser.text() or "next retry in 1h" in browser.text()
 
     until(is_shown, 60, "the page names the delayed record")
     details = browser.run("Object.fromEntries([...document.querySelectorAll('dl div')].map(d => "
                         "[d.querySelector('dt').innerText, d.querySelector('dd').innerText]))")
     assert details["Delayed"] == "1" and details["Members"] == "1" and int(details["Unacked"]) == len(taken) - 2, details
     assert int(details["Ready"]) == 5 - len(taken), details
-    until(lambda: browser.open(console + "dead-letters?name=dlq.jobs") or "Put all 1 back" in browser.text(), 60)
+    until(lambda: browser.open(console + "dead-letters?name=dlq.jobs") or "Redrive all 1" in browser.text(), 60)
     assert "a member of workers rejected it" in browser.text() and "jobs-0 offset 0" in browser.text()
     browser.open(console + "record?name=dlq.jobs&partition=0&offset=0")
     assert browser.run("document.querySelectorAll('pre')[0].innerText") == "0", "the original value"
     browser.open(console)
-    assert "1 dead letter in dlq.jobs" in browser.text() and "All is well" not in browser.text()
+    assert "1 dead letter in dlq.jobs" in browser.text() and "Cluster healthy" not in browser.text()
     browser.open(console + "groups")
-    assert re.search(r"workers\s+has members\s+share group\s+4\s+[\d.ms]+\s+1\b", browser.text()), browser.text()
+    assert re.search(r"workers\s+stable\s+share group\s+4\s+[\d.ms]+\s+1\b", browser.text()), browser.text()
     browser.open(console + "topic-groups?name=jobs")
     assert "workers" in browser.text()
     browser.open(console + "dead-letters?name=dlq.jobs")
-    browser.tab_to("Put all 1 back")
+    browser.tab_to("Redrive all 1")
     browser.press_and_wait()
-    assert "1 record is back." in browser.text()
-    assert "No dead letter waits here." in browser.text()
+    assert "1 record has been redriven." in browser.text()
+    assert "No pending dead letters." in browser.text()
     found = run(broker, "consume", "jobs", "--offset", "start", "-e", "-f", "%s\n").split()
     assert found == ["0", "1", "2", "3", "4", "0"]
     consumer.close()
-    until(lambda: browser.open(console + "share-group?name=workers") or "Nobody works." in browser.text(), 60)
+    until(lambda: browser.open(console + "share-group?name=workers") or "No active consumers." in browser.text(), 60)
 
 
 def test_reset_offsets_of_a_group_with_active_members(shop):
@@ -214,12 +215,12 @@ def test_reset_offsets_of_a_group_with_active_members(shop):
 
 def test_redrive_a_single_dead_letter_from_the_list(shop, browser):
     browser.open(shop.console + "dead-letters?name=orders.dlq")
-    assert browser.text().index("Put all 1 back") < browser.text().index("no price"), "the button for all stands above the rows"
-    browser.tab_to("Put offset 0 back")
+    assert browser.text().index("Redrive all 1") < browser.text().index("no price"), "the button for all stands above the rows"
+    browser.tab_to("Redrive offset 0")
     browser.press_and_wait()
-    assert "orders has the record again" in browser.text()
+    assert "The record was appended to orders" in browser.text()
     browser.open(shop.console + "dead-letters?name=orders.dlq")
-    assert "No dead letter waits here." in browser.text()
+    assert "No pending dead letters." in browser.text()
 
 
 def committed(broker, group, partition):
@@ -237,7 +238,7 @@ def test_stale_reset_preview_does_not_rewind_the_group(shop):
     assert post(shop, "group-offsets?name=billing", **form)[1]["Location"] == "group?name=billing&moved=0&passed=1"
     assert committed(shop, "billing", 1) == 50
     assert (
-        "the group had read further meanwhile"
+        "the group had already reached the target"
         in send_request(port(shop), "/console/group?name=billing&moved=0&passed=1")[2].decode()
     )
 
@@ -269,7 +270,7 @@ def test_group_page_identifies_the_record_that_blocks_a_consumer(shop):
             elif message:
                 consumer.commit(message, asynchronous=False)
         page = send_request(port(shop), "/console/group?name=printers")[2].decode()
-        return "stands still" in page and "bills-1 offset 7</a>, or soon after it" in page
+        return "is stalled" in page and "bills-1 offset 7</a>, or one shortly after it" in page
 
     until(page_shows_blocking_record, 120, "the page names the record")
     for consumer in consumers:
@@ -310,10 +311,10 @@ def test_hung_member_is_identified_and_does_not_block_an_offset_reset(shop):
         read(healthy)
         page = send_request(port(shop), "/console/group?name=printers")[2].decode()
         named = {int(number) for number in re.findall(r">bills-(\d) offset \d+</a>", page)}
-        return "hung-printer stands still" in page and named == partitions and page
+        return "hung-printer is stalled" in page and named == partitions and page
 
     found = until(page_with_hung_member, 60, "the page names the member with its partitions")
-    assert "one of these records" in found and re.search(r"since\s<time.*?, for \d\d(\.\d)?s", found)
+    assert "one of these records" in found and re.search(r"since\s<time.*? \(\d\d(\.\d)?s ago\)", found)
     explained = subprocess.run([str(BINARY), "group", "explain", "printers", "-b", shop.address], capture_output=True, text=True)
     assert "hung-printer at 127.0.0.1 has committed nothing" in explained.stderr
     result = []
@@ -324,7 +325,7 @@ def test_hung_member_is_identified_and_does_not_block_an_offset_reset(shop):
     until(lambda: last.append(read(healthy)) or not thread.is_alive(), 60)
     assert result[0][0] == 303 and result[0][1]["Location"] == "group?name=printers&moved=4&removed=1"
     page = send_request(port(shop), "/console/group?name=printers&moved=4&removed=1")[2].decode()
-    assert "4 offsets moved." in page and "hung-printer" in page.split("and was removed")[0]
+    assert "4 offsets reset." in page and "hung-printer" in page.split("and was removed")[0]
 
     def has_read_all_partitions():
         last.append(read(healthy))
@@ -345,7 +346,7 @@ def test_group_with_crash_looping_members_is_not_shown_as_idle(shop):
             consumer.commit(message, asynchronous=False)
         consumer.close()
     page = send_request(port(shop), "/console/group?name=printers")[2].decode()
-    assert "Members fail again and again." in page and "bills-1 offset 7</a>, or soon after it" in page
+    assert "Members are failing repeatedly." in page and "bills-1 offset 7</a>, or one shortly after it" in page
 
 
 def test_preview_a_reset_to_a_specific_offset(shop):
@@ -498,10 +499,10 @@ def test_client_metrics_page_shows_the_latest_values(shop, browser):
     assert not browser.run("window.isBroken || document.querySelector('img, main script')")
     browser.tab_to("shop-1")
     browser.press_and_wait()
-    assert "producer.connection.creation.total" in browser.text() and "Sent every" in browser.text()
+    assert "producer.connection.creation.total" in browser.text() and "Push interval" in browser.text()
     del producer, producers
     assert post(shop, "client-metrics", action="delete", name="all")[0] == 303
-    assert "Clients are not asked" in send_request(port(shop), "/console/client-metrics")[2].decode()
+    assert "Add a subscription to collect client metrics" in send_request(port(shop), "/console/client-metrics")[2].decode()
 
 
 def test_group_pause_event_is_found_by_group_name(shop):
@@ -516,7 +517,7 @@ def test_events_page_lists_cluster_changes_with_new_values(shop):
     page = send_request(port(shop), "/console/events")[2].decode()
     assert re.search(r"orders\.dlq.*?deleted.*?orders\.dlq.*?created", page, re.S)
     assert re.search(r"<td[^>]*><div>topic orders</div></td><td[^>]*><div>retention\.ms = 86400000 \(1d\)</div>", page)
-    assert "broker 1" in page and "has started" in page
+    assert "broker 1" in page and "registered" in page
 
 
 @pytest.mark.skipif(not FULL, reason="takes 10,000 topics")
@@ -601,7 +602,7 @@ def test_forms_work_over_plain_http_from_a_remote_host(make_broker):
         assert not browser.run("isSecureContext"), "as on another machine"
         browser.write("typed-elsewhere")
         browser.press_and_wait()
-        assert "typed-elsewhere" in browser.text() and "another web site" not in browser.text()
+        assert "typed-elsewhere" in browser.text() and "another website" not in browser.text()
     finally:
         browser.close()
 
@@ -609,7 +610,7 @@ def test_forms_work_over_plain_http_from_a_remote_host(make_broker):
 def test_logged_in_users_have_only_their_own_permissions(auth_broker):
     assert send_request(port(auth_broker), "/console/topics")[1]["Location"] == "login?next=topics"
     status, _, text, cookie = log_in(auth_broker, "alice", "wrong")
-    assert status == 403 and "is wrong" in text and not cookie
+    assert status == 403 and "Invalid username or password" in text and not cookie
     auth_broker.admin("topic", "create", "orders")
     auth_broker.admin("topic", "create", "salaries")
     auth_broker.admin("acl", "add", "--allow", "alice", "--operation", "describe,read", "--topic", "orders")
@@ -622,7 +623,7 @@ def test_logged_in_users_have_only_their_own_permissions(auth_broker):
         assert send_request(port(auth_broker), f"/console/{screen}", {"Cookie": cookie})[0] == 200, screen
     assert send_request(port(auth_broker), "/console/topic?name=salaries", {"Cookie": cookie})[0] in (403, 404)
     status, _, text = post(auth_broker, "topic-delete?name=orders", cookie=cookie, topic="orders")
-    assert status == 403 and "not allowed" in text and "orders" in auth_broker.admin("topic", "list")
+    assert status == 403 and "You do not have permission" in text and "orders" in auth_broker.admin("topic", "list")
     assert post(auth_broker, "clients", cookie=cookie, action="close", broker=1, number=1)[0] == 403
     assert post(auth_broker, "logout", cookie=cookie)[0] == 303
     assert send_request(port(auth_broker), "/console/topics", {"Cookie": cookie})[0] == 303

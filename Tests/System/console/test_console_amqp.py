@@ -75,11 +75,11 @@ def test_every_page_opens_and_escapes_user_input(jobs_broker, browser):  # noqa:
     other = connect(jobs_broker, client_properties={"connection_name": MARKUP, "product": MARKUP})
     screens = {
         "": "10 messages ready, 3 unacked", "queues": MARKUP, "queue?name=jobs": "worker-1", "queue" + odd: MARKUP,
-        "queue-publish?name=jobs": "Publish the message", "queue-bind?name=jobs": "From the exchange",
-        "queue-move?name=jobs": "To the queue", "queue-purge?name=jobs": "7 ready messages", "exchanges": MARKUP,
+        "queue-publish?name=jobs": "Publish message", "queue-bind?name=jobs": "From exchange",
+        "queue-move?name=jobs": "Destination queue", "queue-purge?name=jobs": "7 ready messages", "exchanges": MARKUP,
         "exchange" + odd: MARKUP, "exchange?name=amq.default": "parked", "exchange-publish?name=events": "Routing key",
-        "exchange-bind?name=events": "Its name", "amqp-connections": MARKUP, "amqp-channels": "confirm",
-        "queue-messages" + odd: "puts them back",
+        "exchange-bind?name=events": "Destination name", "amqp-connections": MARKUP, "amqp-channels": "confirm",
+        "queue-messages" + odd: "requeues them",
     }
     screenshot_dir = os.environ.get("CONSOLE_PICTURES")
 
@@ -97,10 +97,11 @@ def test_every_page_opens_and_escapes_user_input(jobs_broker, browser):  # noqa:
     for screen, expected_text in screens.items():
         browser.open(jobs_broker.console + screen)
         check(screen, expected_text)
-    fill(browser, **{"How many": "3"})
+    fill(browser, Count="3")
     browser.press_and_wait()
-    check("got", "Got 3 messages and put them back.")
-    assert browser.text().count(MARKUP) >= 5 and "ff fe" in browser.text() and "The first 64 KiB of 97.7 KiB." in browser.text()
+    check("got", "Got 3 messages and requeued them.")
+    assert browser.text().count(MARKUP) >= 5
+    assert "ff fe" in browser.text() and "Showing the first 64 KiB of 97.7 KiB." in browser.text()
     browser.open(jobs_broker.console + "exchange" + odd)
     follow(browser, "Unbind")
     assert "Nothing is bound to this exchange." in browser.text()
@@ -110,15 +111,15 @@ def test_every_page_opens_and_escapes_user_input(jobs_broker, browser):  # noqa:
 
 def test_publish_get_move_and_purge_messages_by_keyboard(jobs_broker, browser):  # noqa: F811
     browser.open(jobs_broker.console)
-    follow(browser, "queues", "jobs", "Messages", "Get messages and put them back")
+    follow(browser, "queues", "jobs", "Messages", "Get and requeue")
     assert all(expected_text in browser.text() for expected_text in ("job 3", "t-17", "text/plain"))
     follow(browser, "Move")
-    fill(browser, **{"To the queue": "parked", "How many": "2"})
+    fill(browser, **{"Destination queue": "parked", "Count": "2"})
     browser.press_and_wait()
     assert "Moved 2 messages to parked." in browser.text()
     follow(browser, "parked", "Publish")
     fill(browser, Body="by\nhand", Headers="who=me=too")
-    follow(browser, "Publish the message")
+    follow(browser, "Publish message")
     assert "Published and routed" in browser.text()
     got = [jobs_broker.channel.basic_get("parked", auto_ack=True) for _ in range(3)]
     assert [(body, properties.headers) for _, properties, body in got] == [
@@ -126,18 +127,18 @@ def test_publish_get_move_and_purge_messages_by_keyboard(jobs_broker, browser): 
     assert got[2][1].delivery_mode == 2
     browser.open(jobs_broker.console + "queue?name=jobs")
     follow(browser, "Purge")
-    assert "Delete 5 ready messages for ever?" in browser.text() and count(jobs_broker.channel, "jobs") == 5
-    follow(browser, "Delete them")
+    assert "Permanently delete 5 ready messages?" in browser.text() and count(jobs_broker.channel, "jobs") == 5
+    follow(browser, "Purge messages")
     assert "worker-1" in browser.text() and count(jobs_broker.channel, "jobs") == 0
 
     follow(browser, "events", "Bind")
-    fill(browser, **{"Its name": "parked", "Routing key": "late.#"})
+    fill(browser, **{"Destination name": "parked", "Routing key": "late.#"})
     browser.press_and_wait()
     assert "late.#" in browser.text()
     for key, expected_text in [("late.again", "Published and routed"), ("other", "Not routed")]:
         follow(browser, "Publish")
         fill(browser, Routing=key, Body=key)
-        follow(browser, "Publish the message")
+        follow(browser, "Publish message")
         assert expected_text in browser.text()
     assert drain(jobs_broker.channel, "parked") == ["late.again"]
 
@@ -164,7 +165,7 @@ def test_lists_show_statistics_and_support_filtering_sorting_and_paging(jobs_bro
     assert 'href="topic?name=queue.jobs"' in found and 'href="share-group?name=queue.jobs"' in found
     assert rows(page(jobs_broker, "queues?page=9")) == 8
     assert [row["Queue"] for row in cells(page(jobs_broker, "queues?vhost=%2F"))] == ["jobs", "parked"]
-    assert [row["Queue"] for row in cells(page(jobs_broker, "queues?q=LATIN"))] == ["latin-\ufffd no UTF-8"]
+    assert [row["Queue"] for row in cells(page(jobs_broker, "queues?q=LATIN"))] == ["latin-\ufffd invalid UTF-8"]
     assert summary_fields(page(jobs_broker, "queue?vhost=shop%2Feu&name=till-07"))["Virtual host"] == "shop/eu"
 
     found = page(jobs_broker, "queue?name=jobs")
@@ -179,10 +180,13 @@ def test_invalid_input_is_reported_and_changes_nothing(jobs_broker):
     for screen in ["queue?name=none", "queue", "queue?name=jobs&vhost=none", "exchange?name=none", "queues?vhost=none"]:
         assert send_request(port(jobs_broker), f"/console/{screen}")[0] == 404, screen
     for screen, form, expected_text in [
-        ("queue-move", {"destination": "none"}, "no queue 'none'"), ("queue-move", {"destination": "jobs"}, "the queue itself"),
-        ("queue-move", {"destination": "parked", "count": "two"}, "in digits"), ("queue-messages", {"count": 51}, "from 1 to 50"),
+        ("queue-move", {"destination": "none"}, "no queue 'none'"),
+        ("queue-move", {"destination": "jobs"}, "must differ from the source queue"),
+        ("queue-move", {"destination": "parked", "count": "two"}, "Enter a positive integer"),
+        ("queue-messages", {"count": 51}, "from 1 to 50"),
         ("queue-publish", {"body": "typed at length", "properties": "trace"}, "typed at length"),
-        ("queue-publish", {"properties": "colour=red"}, "is no property"), ("queue-bind", {"other": "none"}, "no exchange 'none'"),
+        ("queue-publish", {"properties": "colour=red"}, "is not a message property"),
+        ("queue-bind", {"other": "none"}, "no exchange 'none'"),
     ]:
         status, _, text = post(jobs_broker, f"{screen}?name=jobs", **form)
         assert status == 400 and expected_text in html.unescape(text), (screen, form, text)

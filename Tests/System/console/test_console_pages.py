@@ -16,7 +16,7 @@ from raw_client import RawClient
 
 def setting(broker, screen, key):
     """Returns a setting's value and source, or None if the page's table does not list the setting."""
-    found = re.search(rf'<div>{re.escape(key)}<br>.*?class="data">([^<]*)<.*?"From"><div>([^<]*)<', page(broker, screen))
+    found = re.search(rf'<div>{re.escape(key)}<br>.*?class="data">([^<]*)<.*?"Source"><div>([^<]*)<', page(broker, screen))
     return found and found.groups()
 
 
@@ -64,7 +64,7 @@ def test_offset_reset_form_lists_100_topics_and_keeps_the_selection(make_broker)
         return re.findall(r'type="checkbox" name="topic" value="([^"]+)"', found)
 
     found = page(broker, "group-offsets?name=readers")
-    assert boxes(found) == topics[:100] and "The group reads 3 more topics." in found
+    assert boxes(found) == topics[:100] and "The group consumes 3 more topics." in found
     found = page(broker, "group-offsets?name=readers&topic=topic-102")
     assert boxes(found) == topics[:99] + ["topic-102"] and 'value="topic-102" checked' in found
 
@@ -83,7 +83,7 @@ def test_topic_list_shows_size_and_recent_traffic(shop):  # noqa: F811
 def test_topic_page_shows_record_count_and_retention(shop):  # noqa: F811
     run(shop, "topic", "set", "orders", "retention.ms=172800000")
     details = dict(re.findall(r"<dt>([^<]*)</dt><dd>(.*?)</dd>", page(shop, "topic?name=orders")))
-    assert details["Records"] == "1,000" and details["Kept"] == "2d" and details["Partitions"] == "3"
+    assert details["Records"] == "1,000" and details["Retention"] == "2d" and details["Partitions"] == "3"
     assert setting(shop, "topic-settings?name=orders", "retention.ms") == ("172800000", "this topic")
     assert setting(shop, "topic-settings?name=orders.dlq", "retention.ms") == ("604800000", "default")
 
@@ -95,7 +95,7 @@ def test_setting_that_deletes_records_requires_confirmation(shop, screen, key, l
     assert 'name="mayDelete"' in page(shop, screen)
     assert post(shop, screen, action="set", key=key, value=86400000)[0] == 303, "no record is a day old"
     status, _, text = post(shop, screen, action="set", key=key, value=7)
-    assert status == 400 and f"This deletes {loss} within minutes. Nothing was changed." in text, text
+    assert status == 400 and f"This would delete {loss} within minutes. Nothing was changed." in text, text
     until(lambda: setting(shop, screen, key) == ("86400000", origin), 30)
     assert post(shop, screen, action="set", key=key, value=7, mayDelete=1)[0] == 303
     until(lambda: setting(shop, screen, key) == ("7", origin), 30)
@@ -118,7 +118,7 @@ def test_add_partitions_and_empty_a_topic(shop):  # noqa: F811
     assert post(shop, "topic-empty?name=orders", topic="orders")[0] == 303
     assert run(shop, "consume", "orders", "--offset", "start", "-e") == ""
     found = page(shop, "topic?name=orders")
-    assert "There are no records here." in found and 'class="empty"' not in found
+    assert "No records." in found and 'class="empty"' not in found
 
 
 @pytest.mark.parametrize("written, milliseconds", [("30 days", 2592000000), ("2 weeks", 1209600000), ("12h", 43200000)])
@@ -134,7 +134,7 @@ def test_validation_error_is_shown_at_its_field(shop, browser):  # noqa: F811
     browser.tab_to("Partitions")
     browser.write("three")
     browser.press_and_wait()
-    assert "Write the number in digits, such as 3." in browser.text()
+    assert "Enter an integer, such as 3." in browser.text()
     assert browser.run("document.activeElement.name") == "partitions"
     assert browser.run("document.querySelector('[name=topic]').value") == "bills"
 
@@ -143,7 +143,7 @@ def test_dead_letters_can_be_deleted(shop):  # noqa: F811
     confirmation = page(shop, "dead-letters?name=orders.dlq&delete=1")
     ends = re.search(r'name="ends" value="([^"]+)"', confirmation)[1]
     run(shop, "produce", "orders.dlq", input="a later one\n")
-    assert "are deleted" in post(shop, "dead-letters?name=orders.dlq", action="delete", ends=ends)[2]
+    assert "were deleted" in post(shop, "dead-letters?name=orders.dlq", action="delete", ends=ends)[2]
     assert run(shop, "consume", "orders.dlq", "--offset", "start", "-e") == "a later one\n"
 
 
@@ -165,7 +165,7 @@ def test_inter_node_connections_are_listed_separately(shop):  # noqa: F811
     until(lambda: "broker-7" in page(shop, "clients?nodes=1"))
     until(lambda: page(shop, "clients?client=till").count("Close the connection of till from") >= 2)
     found = page(shop, "clients")
-    assert "broker-7" not in found and "cluster’s nodes (" in found
+    assert "broker-7" not in found and "Inter-node connections (" in found
     assert re.search(r"client=till\">till</a>.*?Connections\"><div>\d", found)
     del clients, client
 
@@ -178,14 +178,15 @@ def test_throughput_is_shown_per_client_and_per_connection(shop):  # noqa: F811
     def columns(screen):
         """Returns the (client, column) pairs with a rate in KiB/s or MiB/s. Protocol overhead alone stays below that."""
         lines = re.findall(r"<tr>(?:(?!</tr>).)*?(till-\w+)(.*?)</tr>", page(shop, screen), re.S)
-        return {(name, title) for name, cells in lines for title in re.findall(r'"(Writes|Reads)"><div>[\d.,]+\s[KM]iB/s', cells)}
+        return {(name, title) for name, cells in lines
+                for title in re.findall(r'"(Bytes (?:in|out))"><div>[\d.,]+\s[KM]iB/s', cells)}
 
     def are_shown():
         producer.produce("orders", b"x" * 200_000, partition=0)
         producer.flush(30)
         consumer.consume(1000, 0.2)
         by_connection = columns("clients?client=till-writer") | columns("clients?client=till-reader")
-        return columns("clients") == by_connection == {("till-writer", "Writes"), ("till-reader", "Reads")}
+        return columns("clients") == by_connection == {("till-writer", "Bytes in"), ("till-reader", "Bytes out")}
 
     until(are_shown, 60, "the producer writes and the consumer reads")
     consumer.close()
@@ -216,7 +217,7 @@ def test_records_update_live_until_older_ones_are_loaded(shop, browser):  # noqa
     browser.open(shop.console + "topic?name=orders")
     run(shop, "produce", "orders", input="a new one\n")
     until(lambda: "a new one" in browser.text(), 60)
-    browser.tab_to("Show older ones")
+    browser.tab_to("Show older records")
     browser.press("Enter")
     until(lambda: browser.run("document.querySelectorAll('tbody tr').length") == 100, 60)
     assert browser.run("document.querySelector('main').dataset.live") is None
@@ -254,8 +255,8 @@ def test_write_only_user_sees_the_topic_but_no_misleading_totals(auth_broker):  
     cookie = log_in(auth_broker, "alice", "a-secret")[3]
     status, _, text = send_request(port(auth_broker), "/console/topic?name=orders", {"Cookie": cookie})
     text = text.decode()
-    assert "You may not read the records of orders." in text and "topic-produce?name=orders" in text and status == 403
+    assert "You do not have permission to read from orders." in text and "topic-produce?name=orders" in text and status == 403
     assert "martlet acl add --allow alice --operation read --topic orders" in text
     overview = page(auth_broker, "", Cookie=cookie)
     assert "<dt>Brokers</dt>" in overview and "<dt>Partitions</dt>" not in overview and "<dt>Size</dt>" not in overview
-    assert "All is well" in overview and "log director" not in overview.lower(), overview
+    assert "Cluster healthy" in overview and "log director" not in overview.lower(), overview

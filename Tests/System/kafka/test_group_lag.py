@@ -50,11 +50,11 @@ def test_group_stuck_at_its_first_record_shows_lag_in_every_view(cluster, stuck)
     for path in ("", "groups", "topic-groups?name=jobs"):
         assert console_lag(cluster, path, "stuck") == [122], path
     for path in ("", "groups"):
-        assert '122 <span class="off">nothing was committed</span>' in page(cluster, path), path
+        assert '122 <span class="off">no committed offset</span>' in page(cluster, path), path
     output = page(cluster, "group?name=stuck")
-    assert "122 records wait" in output and "has committed nothing in 3 partitions yet" in output
+    assert "122 records are pending" in output and "has no committed offset for 3 partitions" in output
     output = martlet(cluster, "group", "describe", "stuck").stderr
-    assert "122 records wait" in output and "it has committed nothing in 3 partitions, so all 122 records there count" in output
+    assert "total lag is 122 records" in output and "no committed offset for 3 partitions, so all 122 records there count" in output
 
     def reports_stuck_member():
         output = martlet(cluster, "group", "explain", "stuck").stderr
@@ -74,8 +74,8 @@ def test_lag_remains_after_members_fail_at_the_first_record(cluster):
         consumer.close()
     assert lag(cluster, "broken")["lag"] == metrics(cluster, "broken")["martlet_group_lag_records"] == 10
     assert console_lag(cluster, "groups", "broken") == [10]
-    assert "Members fail again and again." in page(cluster, "group?name=broken")
-    assert "members have gone" in martlet(cluster, "group", "explain", "broken").stderr
+    assert "Members are failing repeatedly." in page(cluster, "group?name=broken")
+    assert "members have left" in martlet(cluster, "group", "explain", "broken").stderr
 
 
 def test_topic_with_deleted_offsets_no_longer_contributes_to_lag(cluster):
@@ -90,9 +90,9 @@ def test_a_first_commit_does_not_raise_the_lag(cluster, stuck):
     stuck.commit(offsets=[TopicPartition("jobs", 0, 1)], asynchronous=False)
     assert lag(cluster, "stuck")["lag"] == metrics(cluster, "stuck")["martlet_group_lag_records"] == 121
     uncommitted_lag = sum(row["lag"] for row in lag(cluster, "stuck")["partitions"] if row["committed"] is None)
-    assert f'121 <span class="off">{uncommitted_lag} where nothing was committed</span>' in page(cluster, "groups")
+    assert f'121 <span class="off">{uncommitted_lag} with no committed offset</span>' in page(cluster, "groups")
     assert (
-        f"nothing in 2 partitions, so all {uncommitted_lag} records there count"
+        f"no committed offset for 2 partitions, so all {uncommitted_lag} records there count"
         in martlet(cluster, "group", "describe", "stuck").stderr
     )
     stuck.close()
@@ -103,13 +103,13 @@ def test_a_first_commit_does_not_raise_the_lag(cluster, stuck):
 def test_offset_reset_reports_how_many_records_are_skipped(cluster, stuck):
     stuck.commit(offsets=[TopicPartition("jobs", 0, 1)], asynchronous=False)
     stuck.close()
-    assert "121 unread records will be left out" in martlet(cluster, "group", "reset", "stuck", "jobs", "--to-latest").stderr
+    assert "121 unread records will be skipped" in martlet(cluster, "group", "reset", "stuck", "jobs", "--to-latest").stderr
     output = page(cluster, "group-offsets?name=stuck&preview=1&topic=jobs&to=end")
-    assert "121 unread records" in output and "will be left out" in output
+    assert "121 unread records" in output and "will be skipped" in output
     assert "1 record will be read again" in martlet(cluster, "group", "reset", "stuck", "jobs", "--to-earliest").stderr
     # Without a topic argument, only partitions with a committed offset are reset, and the command reports that.
     output = martlet(cluster, "group", "reset", "stuck", "--to-latest", "--execute").stderr
-    assert "2 partitions without a committed offset stay as they are" in output
+    assert "skipping 2 partitions without a committed offset" in output
     assert 0 < lag(cluster, "stuck")["lag"] < 121
 
 
@@ -118,4 +118,4 @@ def test_lag_of_an_offsets_only_group_ignores_other_partitions(cluster):
     martlet(cluster, "group", "reset", "books", "jobs:0", "--to-latest", "--execute")
     assert [row["partition"] for row in lag(cluster, "books")["partitions"]] == [0]
     assert metrics(cluster, "books")["martlet_group_lag_records"] == 0
-    assert console_lag(cluster, "groups", "books") == [0] and "nothing was committed" not in page(cluster, "groups")
+    assert console_lag(cluster, "groups", "books") == [0] and "no committed offset" not in page(cluster, "groups")

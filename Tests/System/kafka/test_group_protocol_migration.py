@@ -136,7 +136,7 @@ def test_rolling_migration_to_the_consumer_protocol_and_back(mixed_broker, strat
     events = json.loads(subprocess.run(
         [BINARY, "group", "explain", "g", "-o", "json", "-b", broker.address], capture_output=True, check=True).stdout)
     assert [event["reason"] for event in events["events"] if event["event"] == "migrated"] == [
-        "from the classic protocol to the consumer protocol", "from the consumer protocol to the classic one"]
+        "from the classic protocol to the consumer protocol", "from the consumer protocol to the classic protocol"]
 
 
 def test_kafka_python_member_stays_while_other_members_migrate(mixed_broker):

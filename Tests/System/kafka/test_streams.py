@@ -124,7 +124,7 @@ def test_member_needs_topic_acls_and_creates_internal_topics_as_its_principal(au
 
     def authorization_error():
         return run_as(auth_broker.address, "bob", "group", "members", "counts", code=4)
-    until(lambda: "bob may not describe a topic that the group uses" in authorization_error())
+    until(lambda: "bob is not authorized to describe a topic that the group uses" in authorization_error())
     assert "words" not in authorization_error()
 
 

@@ -173,7 +173,7 @@ def test_open_transaction_survives_a_broker_crash(make_broker_on, tmp_path):
 def test_documented_transaction_commands_run(broker, tmp_path):
     result = run("transactions", tmp_path, broker.address, tmp_path, "Docs/guides/transactions.md")
     assert "5003" in result.stdout.split() and "CompleteCommit" in result.stdout
-    assert "no transaction hangs" in result.stderr
+    assert "no hanging transactions found" in result.stderr
 
 
 def test_open_transaction_is_described_and_aborted_manually(broker):

@@ -109,12 +109,13 @@ def test_image_can_contact_an_oauth_issuer_and_trusts_system_cas(name, tmp_path,
     result = topics(
         broker.address, "security.protocol=SASL_PLAINTEXT", "sasl.mechanism=OAUTHBEARER",
         f"sasl.oauthbearer.token.endpoint.url={issuer}", "sasl.oauthbearer.client.id=a", "sasl.oauthbearer.client.secret=b")
-    assert result.returncode == 4 and "there is no token" in result.stderr and "is not installed" not in result.stderr, result
+    assert result.returncode == 4, result
+    assert "cannot obtain an OAuth token" in result.stderr and "is not installed" not in result.stderr, result
     # Try Debian's CA bundle first, and then add the test CA.
     bundle = root / "etc/ssl/certs/ca-certificates.crt"
     assert bundle.read_text().count("BEGIN CERTIFICATE") > 100
     result = topics(secure, "security.protocol=SSL")
-    assert result.returncode == 5 and "the certificate of the peer is refused" in result.stderr, result
+    assert result.returncode == 5 and "the peer certificate was rejected" in result.stderr, result
     own = (certificates / "ca.pem").read_text()
     if name == "martlet-image":
         bundle.write_text(bundle.read_text() + own)

@@ -39,7 +39,7 @@ def test_service_manager_is_notified_of_start_reload_and_stop(manager, tmp_path)
         file.write_text("num.partitions=none\n")
         broker.process.send_signal(signal.SIGHUP)
         assert "RELOADING=1" in manager.until("READY=1")
-        assert "would not start again" in broker.log.read_text()
+        assert "would fail to restart" in broker.log.read_text()
 
         broker.process.send_signal(signal.SIGTERM)
         manager.until("STOPPING=1")

@@ -91,7 +91,7 @@ def test_delayed_records_are_produced_listed_and_canceled_across_a_crash(make_br
     kcat(node, "orders", "a:1\nb:2\nb:3\nc:<4>\n", "-K:", "-H", "martlet-delay=level18")
     martlet(node, "produce", "orders", "--delay", "30d", "-k", "far", input="5\n")
     assert waiting(node) == [{"topic": "orders", "waiting": 5}] and values(node, "orders") == []
-    assert "cancelled 2 records" in martlet(node, "scheduled", "cancel", "orders", "--key", "b").stderr
+    assert "canceled 2 records" in martlet(node, "scheduled", "cancel", "orders", "--key", "b").stderr
     assert martlet(node, "scheduled", "cancel", "orders", "--key", "b", check=False).returncode != 0
     started = now()
     martlet(node, "produce", "orders", "--delay", "2s", input="soon\n")
@@ -115,12 +115,12 @@ def test_invalid_delay_is_rejected_with_a_reason(broker):
     create(broker, "plain")
     create(broker, "compacted", "-c", "cleanup.policy=compact")
     for topic, options, reason in [
-        ("plain", ["-H", "martlet-delay=soon"], "'soon'; expected a time such as 30s"),
+        ("plain", ["-H", "martlet-delay=soon"], "'soon'; expected a duration such as 30s"),
         ("plain", ["-H", f"martlet-deliver-at={now() // 1000 + 60}"], "expected milliseconds since 1970"),
         ("plain", ["--delay", "400d"], "martlet.delay.max.ms"),
-        ("plain", ["--delay", "30"], "expected a time with its unit"),
-        ("plain", ["--delay", "1s", "--transactional-id", "one"], "transaction cannot be delayed"),
-        ("compacted", ["--delay", "1s", "-k", "k"], "compacted topic takes no delayed records"),
+        ("plain", ["--delay", "30"], "expected a duration with a unit"),
+        ("plain", ["--delay", "1s", "--transactional-id", "one"], "Transactional records cannot be delayed"),
+        ("compacted", ["--delay", "1s", "-k", "k"], "Compacted topics do not accept delayed records"),
     ]:
         result = martlet(broker, "produce", topic, *options, input="x\n", check=False)
         assert result.returncode != 0 and reason in result.stderr, result.stderr

@@ -19,7 +19,7 @@ def node(make_broker):
 
 def test_queue_lifecycle_from_creation_to_deletion(node):
     martlet(node, "queue", "create", "jobs", "--tries", "3", "--delays", "1h", "--dead-letters", "--ttl", "1h")
-    assert "exists already" in martlet(node, "queue", "create", "jobs", check=False).stderr
+    assert "already exists" in martlet(node, "queue", "create", "jobs", check=False).stderr
     martlet(node, "queue", "publish", "jobs", input=lines(range(6)))
     assert martlet(node, "queue", "get", "jobs", "-n", "2").stdout == "0\n1\n"
     martlet(node, "work", "queue.jobs", "-n", "2", "--exec", "test $(cat) = 2 && exit 65 || exit 1")
@@ -27,7 +27,7 @@ def test_queue_lifecycle_from_creation_to_deletion(node):
     assert martlet(node, "queue", "list", "--no-headers").stdout.split() == ["jobs", "2", "0", "1", "1", "0", "classic", "/"]
     martlet(node, "queue", "purge", "jobs", "-y")
     until(lambda: counts(node) == (0, 0, 0, 1))
-    assert "no message ready" in martlet(node, "queue", "get", "jobs").stderr
+    assert "no ready messages" in martlet(node, "queue", "get", "jobs").stderr
     martlet(node, "queue", "delete", "jobs", "-y")
     assert "queue.jobs" not in martlet(node, "topic", "list").stdout + martlet(node, "group", "list").stdout
     martlet(node, "queue", "create", "jobs")
@@ -39,7 +39,7 @@ def test_invalid_queue_operations_are_rejected_with_a_reason(node):
     martlet(node, "group", "set", "queue.set", "share.delivery.count.limit=3")
     martlet(node, "queue", "create", "jobs")
     for args, reason in [
-        ("queue create taken", "is no queue"), ("queue create set", "has settings already"),
+        ("queue create taken", "is not a queue"), ("queue create set", "already has settings"),
         ("queue create x --tries 99", "count.limit"),
         ("topic add-partitions queue.jobs -p 2", "one partition"), ("topic set queue.jobs cleanup.policy=compact -y", "compacted"),
         ("topic set queue.taken martlet.queue.max.records=5", "martlet.queue.groups"), ("queue get x", "no queue 'x'"),
@@ -69,7 +69,7 @@ def test_share_groups_skip_expired_records_but_regular_consumers_see_them(node):
     produce(node.address, "prices", 3000, per_batch=100, headers={"martlet-ttl": "5s"}, timestamp=1_700_000_000_000)
     kcat(node, "prices", "fresh\n")
     assert martlet(node, "work", "prices", "-g", "w", "-n", "1").stdout == "fresh\n"
-    assert "3000 records were given up by expiry" in martlet(node, "group", "explain", "w").stderr
+    assert "3000 records were discarded on expiry" in martlet(node, "group", "explain", "w").stderr
     assert len(martlet(node, "consume", "prices", "--offset", "start", "-e").stdout.split()) == 3001
 
 
@@ -94,7 +94,7 @@ def test_aborted_records_and_transaction_markers_do_not_count_toward_the_length_
             producer.produce("queue.jobs", value)
         producer.flush(60)
         (producer.commit_transaction if is_committed else producer.abort_transaction)(60)
-    until(lambda: "since the queue was full" in martlet(node, "queue", "describe", "jobs").stderr)
+    until(lambda: "because the queue was full" in martlet(node, "queue", "describe", "jobs").stderr)
     assert martlet(node, "queue", "get", "jobs", "-n", "3").stdout == "b\nc\nd\n"
 
 
@@ -155,11 +155,12 @@ def test_failing_worker_does_not_exhaust_delivery_attempts(node):
 def test_skipped_and_discarded_records_are_reported(node):
     martlet(node, "topic", "create", "tele", "--partitions", "1")
     kcat(node, "tele", lines(range(3)))
-    assert "3 records were in tele before this group" in martlet(node, "work", "tele", "-g", "late", "--idle", "1s").stderr
+    assert "skipping 3 existing records in tele" in martlet(node, "work", "tele", "-g", "late", "--idle", "1s").stderr
     result = martlet(node, "work", "tele", "-g", "w", "--from-beginning", "-n", "7", "--exec", "test $(cat) != 1")
-    assert "offset 1: given up after 5 deliveries" in result.stderr
-    assert "given up after 5 deliveries without a dead letter (offset 1)" in martlet(node, "group", "explain", "w").stderr
-    assert "no topic for dead letters" in martlet(node, "doctor", check=False).stdout
+    assert "offset 1: discarded after 5 delivery attempts" in result.stderr
+    output = martlet(node, "group", "explain", "w").stderr
+    assert "discarded after 5 delivery attempts, without being dead-lettered (offset 1)" in output
+    assert "no dead-letter topic" in martlet(node, "doctor", check=False).stdout
 
 
 def test_documented_python_worker_consumes_from_a_queue(node):

@@ -128,7 +128,7 @@ def test_group_explain_reports_the_record_lock_limit(queue):
     consumer = share_consumer(queue.address, "workers", "jobs", max_poll_records=500)
     taken = until(lambda: consumer.poll(1))
     assert len(taken) == 100
-    assert "limit of 100 unfinished records" in martlet(queue, "group", "explain", "workers").stderr
+    assert "limit of 100 in-flight records" in martlet(queue, "group", "explain", "workers").stderr
     for message in taken:
         consumer.acknowledge(message)
     assert len(until(lambda: consumer.poll(1))) == 50
@@ -143,7 +143,7 @@ def test_health_reports_failed_dead_letter_writes(queue):
     consumer = share_consumer(queue.address, "workers", "jobs")
     consumer.acknowledge(*until(lambda: consumer.poll(1)), AcknowledgeType.REJECT)
     consumer.commit_sync(10)
-    problem = "group workers has 1 record of topic jobs whose dead letter cannot be written"
+    problem = "group workers has 1 record from topic jobs that cannot be written to the dead-letter queue"
     until(lambda: problem in martlet(queue, "cluster", "health", check=False).stdout)
     assert problem in martlet(queue, "doctor", check=False).stdout
     martlet(queue, "topic", "set", "dlq.jobs", "errors.deadletterqueue.group.enable=true")
@@ -164,6 +164,6 @@ def test_health_reports_a_group_stalled_by_retry_delays(queue):
             released += 1
     consumer.close()
     output = until(lambda: "share-standstill" in (shown := martlet(queue, "cluster", "health", check=False).stdout) and shown)
-    assert "group workers gives its members nothing of topic jobs" in output and "martlet group explain workers" in output
-    assert "all wait for their next try" in martlet(queue, "doctor", check=False).stdout
+    assert "group workers is receiving no records from topic jobs" in output and "martlet group explain workers" in output
+    assert "all of them are waiting for a retry" in martlet(queue, "doctor", check=False).stdout
     assert "available for another" in martlet(queue, "group", "explain", "workers").stderr

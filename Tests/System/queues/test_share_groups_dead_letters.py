@@ -39,7 +39,7 @@ def records(broker, topic):
 def test_redrive_preserves_key_value_headers_and_partition(dlq_broker):
     write_dead_letters(dlq_broker.address, [(b"a\x00", b"k", [("trace", b"1"), ("trace", b"2")], ("jobs", 1, 7)),
                                 (None, b"gone", [], ("jobs", 0, 3))])
-    assert "nothing was brought back" in martlet(dlq_broker, "dlq", "redrive", "dlq.jobs").stderr
+    assert "nothing was redriven" in martlet(dlq_broker, "dlq", "redrive", "dlq.jobs").stderr
     assert records(dlq_broker, "jobs") == []
     martlet(dlq_broker, "dlq", "redrive", "dlq.jobs", "--execute")
     found = {record["partition"]: record for record in records(dlq_broker, "jobs")}
@@ -76,12 +76,13 @@ def test_redriving_a_single_dead_letter_is_idempotent(dlq_broker):
     shown = [json.loads(line) for line in martlet(dlq_broker, "dlq", "peek", "dlq.jobs", "-o", "json").stdout.splitlines()]
     assert [dead_letter["original"] for dead_letter in shown] == [{"key": "k", "value": "first"}, {"key": "k", "value": "second"}]
     location = f"{shown[1]['record']['partition']}:{shown[1]['record']['offset']}"
-    assert "nothing was brought back" in martlet(dlq_broker, "dlq", "redrive", "dlq.jobs", "--at", location).stderr
+    assert "nothing was redriven" in martlet(dlq_broker, "dlq", "redrive", "dlq.jobs", "--at", location).stderr
     for _ in range(2):
         output = martlet(dlq_broker, "dlq", "redrive", "dlq.jobs", "--at", location, "--execute").stderr
-    assert "was brought back before" in output
+    assert "was already redriven" in output
     assert (
-        "mark the dead letters of dlq.jobs" in martlet(dlq_broker, "group", "describe", "dlq.jobs.redrive", "--sample", "0").stderr
+        "track which dead letters in dlq.jobs"
+        in martlet(dlq_broker, "group", "describe", "dlq.jobs.redrive", "--sample", "0").stderr
     )
     assert [record["value"] for record in records(dlq_broker, "jobs")] == ["first", "second", "second"]
     assert martlet(dlq_broker, "dlq", "redrive", "dlq.jobs", "--at", "x", check=False).returncode == 2
@@ -97,7 +98,7 @@ def test_redriving_a_single_dead_letter_is_idempotent(dlq_broker):
 def test_redrive_handles_a_missing_source_topic(dlq_broker):
     write_dead_letters(dlq_broker.address, [(b"a", None, [], ("old", 1, 7))])
     failed = martlet(dlq_broker, "dlq", "redrive", "dlq.jobs", "--execute", check=False)
-    assert failed.returncode == 3 and "'old', which does not exist" in failed.stderr
+    assert failed.returncode == 3 and "destination topic 'old' does not exist" in failed.stderr
     martlet(dlq_broker, "dlq", "redrive", "dlq.jobs", "--execute", "--to", "jobs")
     assert [record["value"] for record in records(dlq_broker, "jobs")] == ["a"]
 
@@ -116,6 +117,13 @@ def test_redrive_is_exactly_once_even_if_the_command_is_killed(dlq_broker):
     assert len(counts) == count and set(counts.values()) == {1}
     martlet(dlq_broker, "dlq", "purge", "dlq.jobs", "--redriven", "-y")
     assert martlet(dlq_broker, "dlq", "list", "--no-headers").stdout.split()[1:3] == ["0", "0"]
+
+
+def test_purge_refuses_an_ordinary_topic(dlq_broker):
+    martlet(dlq_broker, "produce", "jobs", input="kept\n")
+    refused = martlet(dlq_broker, "dlq", "purge", "jobs", "-y", check=False)
+    assert refused.returncode == 1 and "topic 'jobs' is not a dead-letter topic" in refused.stderr, refused
+    assert [record["value"] for record in records(dlq_broker, "jobs")] == ["kept"]
 
 
 def test_a_group_without_its_dead_letter_topic_gets_advice(make_broker):

@@ -48,8 +48,8 @@ def test_offsets_of_an_active_share_group_cannot_be_changed(queue):
     worker = subprocess.Popen([str(BINARY), "work", "jobs", "-g", "workers", "--from-beginning", "-b", queue.address],
                               stdout=subprocess.PIPE, text=True)
     until(lambda: lag(queue) == "0")
-    assert "stop its workers first" in refused(queue, "reset", "workers", "--to-earliest", "--execute")
-    assert "stop its workers first" in refused(queue, "delete-offsets", "workers", "jobs")
+    assert "stop its consumers first" in refused(queue, "reset", "workers", "--to-earliest", "--execute")
+    assert "stop its consumers first" in refused(queue, "delete-offsets", "workers", "jobs")
     assert "still has members" in refused(queue, "delete", "workers", "-y")
     for args in (("reset", "workers", "--to-earliest", "--execute", "--fence"), ("pause", "workers")):
         assert "is a share group, which cannot be paused" in refused(queue, *args)
@@ -59,8 +59,8 @@ def test_offsets_of_an_active_share_group_cannot_be_changed(queue):
 
 def test_offsets_are_deleted_for_whole_topics_only(queue):
     work(queue, "-n", "10")
-    assert "leave the partitions out" in refused(queue, "delete-offsets", "workers", "jobs:0")
-    assert "has no offsets of topic 'other'" in refused(queue, "delete-offsets", "workers", "other")
+    assert "omit the partitions" in refused(queue, "delete-offsets", "workers", "jobs:0")
+    assert "has no offsets for topic 'other'" in refused(queue, "delete-offsets", "workers", "other")
     martlet(queue, "group", "delete-offsets", "workers", "jobs")
     assert len(work(queue, "-n", "10")) == 10
 

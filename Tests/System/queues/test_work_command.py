@@ -40,9 +40,9 @@ case $value in 1) exit 65;; 2) test $RECORD_DELIVERY_COUNT -gt 1;; 3) kill -9 $$
     # The record that always crashes the program is retried up to the group's delivery limit.
     assert attempts == {"0": 1, "1": 1, "2": 2, "3": 5}
     assert "0 jobs 0 0 1 k t1" in out.splitlines()
-    assert "offset 1: exit code 65, rejected" in err and "offset 3: ended by signal 9, released (delivery 5)" in err
-    assert "2 done, 6 released, 1 rejected" in err
-    assert err.count("has no topic for dead letters, so rejected records are dropped") == 1
+    assert "offset 1: exit code 65, rejected" in err and "offset 3: killed by signal 9, released (delivery 5)" in err
+    assert "2 accepted, 6 released, 1 rejected" in err
+    assert err.count("has no dead-letter topic, so rejected records are dropped") == 1
     until(lambda: lag(queue) == "0")
 
 
@@ -56,7 +56,7 @@ echo $RECORD_OFFSET $RECORD_DELIVERY_COUNT"""
     out, err = worker.communicate(timeout=120)
     assert worker.returncode == 0, err
     assert sorted(out.splitlines()) == [f"{offset} 1" for offset in range(4)]
-    assert "4 done, 0 released, 0 rejected" in err
+    assert "4 accepted, 0 released, 0 rejected" in err
 
 
 def test_signal_lets_the_running_program_finish_and_leaves_the_rest_to_other_workers(queue, tmp_path):
@@ -67,7 +67,7 @@ def test_signal_lets_the_running_program_finish_and_leaves_the_rest_to_other_wor
     assert "waiting for 1 running command" in worker.stderr.readline()
     (tmp_path / "go").touch()
     out, err = worker.communicate(timeout=60)
-    assert worker.returncode == 0 and out == "0" and "1 done" in err
+    assert worker.returncode == 0 and out == "0" and "1 accepted" in err
     other = work(queue, "-n", "9")
     assert other.communicate(timeout=60)[0].split() == [str(number) for number in range(1, 10)]
     until(lambda: lag(queue) == "0")
@@ -81,7 +81,7 @@ def test_second_signal_terminates_the_running_program(queue, tmp_path):
     assert "waiting" in worker.stderr.readline()
     worker.send_signal(signal.SIGINT)
     _, err = worker.communicate(timeout=60)
-    assert worker.returncode == 0 and "0 done, 1 released" in err
+    assert worker.returncode == 0 and "0 accepted, 1 released" in err
     other = work(queue, "-n", "1", "-o", "json")
     assert '"offset":0' in other.communicate(timeout=60)[0]
 
@@ -91,7 +91,8 @@ def test_hung_program_is_terminated_at_the_time_limit(queue, hang):
     produce(queue.address, "jobs", 1)
     worker = work(queue, "--exec", f"test $RECORD_DELIVERY_COUNT = 2 || {hang}", "--time-limit", "1s", "-n", "2")
     _, err = worker.communicate(timeout=60)
-    assert worker.returncode == 0 and "ended after the time limit, released (delivery 1)" in err and "1 done, 1 released" in err
+    assert worker.returncode == 0
+    assert "terminated after exceeding the time limit, released (delivery 1)" in err and "1 accepted, 1 released" in err
 
 
 def test_missing_command_stops_the_worker_without_losing_records(queue):
@@ -107,4 +108,4 @@ def test_missing_command_stops_the_worker_without_losing_records(queue):
 def test_documented_queue_examples_run(make_broker, tmp_path):
     broker = make_broker(*SETTINGS)
     result = run("queues", tmp_path, broker.address, ROOT, page="Docs/guides/work-queues.md")
-    assert "9 done, 3 released" in result.stderr
+    assert "9 accepted, 3 released" in result.stderr

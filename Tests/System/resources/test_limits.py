@@ -64,7 +64,7 @@ def test_host_name_override_applies_and_rejections_are_reported(make_broker):
     broker = make_broker("max.connections.per.ip=2", "max.connections.per.ip.overrides=localhost:6")
     expect_served(broker, "127.0.0.1", 8, 6)
     lines = [line for line in broker.log.read_text().splitlines() if "closed a new connection" in line]
-    assert len(lines) == 1 and "beyond max.connections.per.ip address=127.0.0.1 listener=PLAINTEXT" in lines[0], lines
+    assert len(lines) == 1 and "that exceeded max.connections.per.ip address=127.0.0.1 listener=PLAINTEXT" in lines[0], lines
     result = subprocess.run(
         [str(BINARY), "cluster", "metrics", "-b", broker.address], capture_output=True, text=True, check=True, timeout=60)
     found = [line for line in result.stdout.splitlines() if "martlet_connections_refused_total" in line and "per.ip" in line]
@@ -111,7 +111,7 @@ def test_partitions_beyond_the_open_file_limit_are_rejected_and_others_are_serve
     assert run(broker, "topic", "create", "small", "-p", "2").returncode == 0
     assert run(broker, "produce", "small", lines="before\n").returncode == 0
     refused = run(broker, "topic", "create", "many", "-p", "300")
-    assert refused.returncode != 0 and "open files" in refused.stderr
+    assert refused.returncode != 0 and "open file limit" in refused.stderr
     assert "many" not in run(broker, "topic", "list").stdout
     # Clients are served until their share of file descriptors runs out. The node keeps enough for its own work.
     with contextlib.ExitStack() as stack:

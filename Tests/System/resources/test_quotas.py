@@ -227,9 +227,9 @@ def test_kafka_python_alters_and_describes_quotas(make_broker):
 
 
 @pytest.mark.parametrize("args, output", [
-    (["set", "--produce", "1"], "the client is missing"), (["set", "--user", "a"], "no limit is given"),
+    (["set", "--produce", "1"], "no quota entity specified"), (["set", "--user", "a"], "no quota specified"),
     (["set", "--user", "a", "--produce", "much"], "expected bytes per second"),
-    (["set", "--user", "a", "--connections", "1"], "IP addresses have --connections"),
+    (["set", "--user", "a", "--connections", "1"], "--connections is only for IP addresses"),
     (["set", "--ip", "::1", "--connections", "0.5"], "expected a whole number"),
     (["set", "--ip", "::1", "--user", "a", "--connections", "1"], "--ip cannot be combined"),
     (["remove", "--user", "a", "speed"], "unknown quota"),

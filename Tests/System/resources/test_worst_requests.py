@@ -121,7 +121,7 @@ def test_oversized_request_closes_the_connection_and_is_logged(broker):
     with socket.create_connection(("127.0.0.1", broker.port), timeout=120) as connection:
         connection.sendall(data(WideRequest(schemas()[0], 9, ".TopicData.PartitionData", ELEMENTS_MAX).encode()))
         assert connection.recv(1) == b""
-    until(lambda: broker.log.read_text().count("name fewer topics, partitions or other things at once") == 3)
+    until(lambda: broker.log.read_text().count("include fewer topics, partitions or other items per request") == 3)
 
 
 class Subscriber(Peer):

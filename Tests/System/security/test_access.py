@@ -266,19 +266,20 @@ def test_cli_creates_lists_explains_and_deletes_acls(auth_broker):
 
     assert acl("explain", "alice", "write", "topic:orders") == "allowed: ALLOW User:alice WRITE on TOPIC orders\n"
     assert "not allowed: DENY User:*" in acl("explain", "alice", "delete", "topic:orders", code=1)
-    assert "no rule allows it" in acl("explain", "bob", "read", "topic:orders", code=1)
+    assert "no ACL allows it" in acl("explain", "bob", "read", "topic:orders", code=1)
     assert "User:bob READ" in acl("explain", "bob", "read", "topic:orders", "--host", "127.0.0.1")
     assert acl("explain", "admin", "delete", "topic:orders") == "allowed: super user\n"
     assert json.loads(acl("explain", "alice", "write", "topic:orders", "-o", "json"))["rule"]["principal"] == "User:alice"
 
     for args, text in [
             (["add", "--allow", "alice", "--topic", "t"], "--operation is missing"),
-            (["add", "--producer", "--topic", "t"], "whom the rule is for"),
+            (["add", "--producer", "--topic", "t"], "no principal specified"),
             (["add", "--allow", "a", "--consumer", "--topic", "t"], "--consumer needs --group NAME"),
-            (["add", "--allow", "a", "--operation", "read,reed", "--topic", "t"], "--operation reed: a rule for a topic can have"),
-            (["add", "--allow", "a", "--operation", "write", "--group", "g"], "a rule for a group can have read"),
+            (["add", "--allow", "a", "--operation", "read,reed", "--topic", "t"],
+             "--operation reed: valid operations on a topic are"),
+            (["add", "--allow", "a", "--operation", "write", "--group", "g"], "valid operations on a group are read"),
             (["add", "--allow", "a", "--operation", "read", "--group", "g", "--host", "example.org"], "expected an address"),
-            (["remove"], "no rules are selected"), (["explain", "a", "write", "orders"], "is no resource")]:
+            (["remove"], "no ACLs selected"), (["explain", "a", "write", "orders"], "is not a valid resource")]:
         assert text in acl(*args, code=2)
 
     acl("remove", "--allow", "alice", "--producer", "--topic", "orders")

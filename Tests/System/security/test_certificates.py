@@ -34,13 +34,14 @@ def test_mapping_rules_derive_principals_from_certificate_subjects(make_tls_brok
     assert refused.returncode == 5, refused
     # The distinguished name is in Java's format, so that it can be copied from the log into a rule. The log replaces " with '.
     name = r"1.2.840.113549.1.9.1=#160d78406578616d706c652e6f7267,CN=x\+y,O=Bäcker\, \'Söhne\' & Co"
-    log = until(lambda: (text := broker.log.read_text()) and "no rule of ssl.principal.mapping.rules" in text and text)
+    log = until(lambda: (text := broker.log.read_text()) and "no rule in ssl.principal.mapping.rules" in text and text)
     assert name in log, log
 
 
 @pytest.mark.parametrize("rules, reason", [
-    ("default", "is no rule"), ("RULE:^CN=(.*/$1/", "is no regular expression"), ("RULE:a/b", "lacks a /"),
-    ("", "there is no rule"),
+    ("default", "is not a valid rule"), ("RULE:^CN=(.*/$1/", "is not a valid regular expression"),
+    ("RULE:a/b", "is missing a /"),
+    ("", "the rule list is empty"),
 ])
 def test_invalid_mapping_rules_prevent_startup(starts, certificates, rules, reason):  # noqa: F811
     output = starts(f"ssl.keystore.location={certificates}/broker.pem", f"ssl.principal.mapping.rules={rules}")
@@ -74,7 +75,7 @@ def test_cli_rotates_the_certificate_of_a_running_listener(make_tls_broker, cert
             assert "ssl.allow.dn.changes" in alter_config(broker, f"{key}.location={other}", code=1)
             fewer = sign(tmp_path, certificates, "fewer", "/CN=broker/OU=ops", names="DNS:localhost")
             assert "ssl.allow.san.changes" in alter_config(broker, f"{key}.location={fewer}", code=1)
-            assert "there is no such file" in alter_config(broker, f"{key}.location={tmp_path}/nowhere", code=1)
+            assert "no such file or directory" in alter_config(broker, f"{key}.location={tmp_path}/nowhere", code=1)
             assert served_fingerprint(broker) == first
 
             new = sign(tmp_path, certificates, "new", "/CN=broker/OU=ops")

@@ -1,4 +1,5 @@
 """Delegation tokens (KIP-48), which let an application authenticate as a user without that user's password."""
+import datetime
 import json
 import struct
 import time
@@ -102,7 +103,7 @@ def test_token_create_prints_client_properties(make_sasl_broker, tmp_path):
     file = tmp_path / "job.properties"
     file.write_bytes(b"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n" + result.stdout)
     again = broker.run("token", "create", "--command-config", str(file))
-    assert again.returncode != 0 and b"other means than a delegation token" in again.stderr, again
+    assert again.returncode != 0 and b"and not with a delegation token" in again.stderr, again
     assert broker.run("topic", "list", "--command-config", str(file)).returncode == 0
     # The owner can still list, renew and expire the token.
     listed = json.loads(broker.command("token", "list", "-o", "json", user="alice", password=PASSWORDS["alice"]).stdout)
@@ -111,6 +112,17 @@ def test_token_create_prints_client_properties(make_sasl_broker, tmp_path):
         result = broker.command("token", args[0], listed[0]["id"], *args[1:], user="alice", password=PASSWORDS["alice"])
         assert result.returncode == 0 and listed[0]["id"].encode() in result.stderr, result
     assert broker.run("topic", "list", "--command-config", str(file)).returncode != 0
+
+
+def test_max_lifetime_flag_and_its_old_name_limit_the_token(make_sasl_broker):
+    broker = make_sasl_broker(SECRET)
+    login = {"user": "alice", "password": PASSWORDS["alice"]}
+    for flag in ("--max-lifetime", "--max-life"):
+        result = broker.command("token", "create", flag, "1h", **login)
+        assert result.returncode == 0, result
+    listed = json.loads(broker.command("token", "list", "-o", "json", **login).stdout)
+    remaining = [datetime.datetime.fromisoformat(token["ends"]).timestamp() - time.time() for token in listed]
+    assert len(remaining) == 2 and all(3000 < seconds < 3601 for seconds in remaining), listed
 
 
 def test_token_operations_are_authorized(make_sasl_broker):
@@ -123,7 +135,7 @@ def test_token_operations_are_authorized(make_sasl_broker):
     listed = broker.command("token", "list", "-o", "json", user="bob", password=PASSWORDS["bob"])
     assert json.loads(listed.stdout) == []
     result = broker.command("token", "renew", name, user="bob", password=PASSWORDS["bob"])
-    assert result.returncode == 3 and b"there is no token" in result.stderr, result
+    assert result.returncode == 3 and b"does not exist, or you are not authorized to change it" in result.stderr, result
     # A renewal cannot extend the token beyond its maximum lifetime.
     assert alice.renew(secret) == (0, end) and alice.renew(secret, 1 << 62) == (0, end)
     assert alice.renew(secret, 60_000)[1] < (time.time() + 61) * 1000
@@ -136,7 +148,7 @@ def test_token_operations_are_authorized(make_sasl_broker):
     assert alice.renew(b"x") == (NOT_FOUND, 0) and alice.expire(b"") == (NOT_FOUND, 0)
     # Creating a token on behalf of another user requires permission.
     result = broker.command("token", "create", "--owner", "alice", user="bob", password=PASSWORDS["bob"])
-    assert result.returncode != 0 and b"may not do this" in result.stderr, result
+    assert result.returncode != 0 and b"Not authorized to perform this operation" in result.stderr, result
 
 
 def test_token_expiry_ends_its_sessions_and_leaves_other_tokens_valid(make_sasl_broker):
@@ -154,7 +166,7 @@ def test_token_expiry_ends_its_sessions_and_leaves_other_tokens_valid(make_sasl_
     until(lambda: broker.metric("martlet_login_sessions_ended_total", "CLIENTS") > ended, 30)
     assert not client.metadata()
     result = broker.command("topic", "list", user=login.user, password=login.password, mechanism="SCRAM-SHA-256")
-    assert result.returncode != 0 and b"the login failed" in result.stderr
+    assert result.returncode != 0 and b"authentication failed" in result.stderr
     until(lambda: len(json.loads(broker.command(
         "token", "list", "-o", "json", user="alice", password=PASSWORDS["alice"]).stdout)) == 1, 30)
     # The other token survives a restart.

@@ -30,4 +30,4 @@ def test_unauthorized_quorum_voters_log_the_missing_permission(make_node):  # no
     for node in nodes:
         node.start()
     for node in nodes:
-        until(lambda: "a controller refuses this node: its user must be in super.users" in node.log.read_text())
+        until(lambda: "a controller denied access to this node: this node's user must be in super.users" in node.log.read_text())

@@ -115,19 +115,20 @@ def test_invalid_tokens_are_rejected_and_the_reason_is_logged(make_oauth_broker,
     issuer.add_key("secret", is_published=False)
     assert broker.list_with_token(issuer.token("alice")).returncode == 0
     for token, reason in [
-            (issuer.token("alice", aud="others"), "the token is for others: others"),
-            (issuer.token("alice", aud=None), "the token is for others"),
-            (issuer.token("alice", iss="http://else"), "the token is of another issuer"),
-            (issuer.token("alice", key="secret"), "has no key 'secret'"),
+            (issuer.token("alice", aud="others"), "the token has an unexpected audience (aud): others"),
+            (issuer.token("alice", aud=None), "the token has an unexpected audience (aud)"),
+            (issuer.token("alice", iss="http://else"), "the token has an unexpected issuer (iss)"),
+            (issuer.token("alice", key="secret"), "signing key 'secret' is not in the issuer's JWKS"),
             (issuer.token("alice", exp=int(time.time()) - 60), "the token has expired"),
             (issuer.token("alice", algorithm="none"), "the token has no signature"),
-            (issuer.token("alice", algorithm="HS256"), "the token is signed by HS256"),
-            (issuer.token(None), "names no user"), (issuer.token("x" * 4097), "the name of the user has 4097 bytes"),
-            (issuer.token("alice")[:-8] + "AAAAAAAA", "the signature of the token is wrong")]:
+            (issuer.token("alice", algorithm="HS256"), "the token uses the unsupported signature algorithm HS256"),
+            (issuer.token(None), "has no user name"), (issuer.token("x" * 4097), "the user name has 4097 bytes"),
+            (issuer.token("alice")[:-8] + "AAAAAAAA", "the token's signature is invalid")]:
         # The broker logs at most one authentication failure per second, so retry.
         def is_refused(token=token, reason=reason):
             result = broker.list_with_token(token)
-            assert result.returncode != 0 and "the login failed: Authentication failed: invalid credentials" in result.stderr, (
+            assert result.returncode != 0, result
+            assert "authentication failed: Authentication failed: invalid credentials" in result.stderr, (
                 result
             )
             return reason in broker.log.read_text()
@@ -145,7 +146,7 @@ def test_issuer_key_rotation_and_outages_are_tolerated(make_oauth_broker, issuer
     issuer.add_key("second")
     assert broker.list_with_token(issuer.token("alice", key="second")).returncode == 0
     issuer.is_down = True
-    until(lambda: "cannot fetch the keys" in broker.log.read_text(), 30)
+    until(lambda: "cannot fetch the token issuer's signing keys" in broker.log.read_text(), 30)
     assert broker.list_with_token(issuer.token("alice", key="second")).returncode == 0
     # Keys that the issuer has removed are no longer accepted.
     del issuer.keys["first"]
@@ -159,7 +160,7 @@ def test_issuer_tls_certificate_is_verified(make_oauth_broker, certificates, tmp
         # The system truststore does not contain the issuer's CA.
         broker = make_oauth_broker(issuer=issuer)
         assert broker.list_with_token(issuer.token("alice")).returncode != 0
-        assert "cannot fetch the keys" in broker.log.read_text()
+        assert "cannot fetch the token issuer's signing keys" in broker.log.read_text()
         entry = "listener.name.clients.oauthbearer.sasl.jaas.config=OAuthBearerLoginModule required ssl.truststore.location="
         broker = make_oauth_broker(f'{entry}"{certificates}/ca.pem";', issuer=issuer)
         own = {"sasl.oauthbearer.token.endpoint.url": issuer.token_address, "sasl.oauthbearer.client.id": "robot",
@@ -168,14 +169,14 @@ def test_issuer_tls_certificate_is_verified(make_oauth_broker, certificates, tmp
         result = broker.list_topics(own)
         assert result.returncode != 0 and "certificate" in result.stderr, result
         result = broker.list_topics(own | {"https.ca.location": f"{certificates}/broker.p12"})
-        assert result.returncode != 0 and "has no certificates in PEM" in result.stderr, result
+        assert result.returncode != 0 and "has no PEM certificates" in result.stderr, result
     finally:
         issuer.close()
 
 
 def test_unsigned_tokens_can_be_enabled_for_testing(make_oauth_broker, issuer):
     broker = make_oauth_broker("martlet.oauthbearer.accept.unsigned=true")
-    assert "anybody can log in as any user" in broker.log.read_text()
+    assert "anyone can authenticate as any user" in broker.log.read_text()
     kcat = subprocess.run(
         ["kcat", "-b", broker.sasl_address, "-L", "-X", "security.protocol=SASL_PLAINTEXT", "-X", "sasl.mechanism=OAUTHBEARER",
          "-X", "enable.sasl.oauthbearer.unsecure.jwt=true", "-X", "sasl.oauthbearer.config=principal=alice"],
@@ -226,7 +227,7 @@ def test_session_expires_unless_the_client_reauthenticates(make_oauth_broker, is
     assert not silent.metadata()
     until(lambda: expired_sessions() >= 2, 30)
     assert renewing.login("alice", "a") == (0, 3000) and renewing.metadata()
-    assert "the client has not logged in again" in broker.log.read_text()
+    assert "the client did not reauthenticate" in broker.log.read_text()
     # An OAuth session lasts until the token expires, plus the allowed clock skew.
     client = RawClient(broker.sasl_address)
     assert client.sasl_handshake("OAUTHBEARER") == 0
@@ -272,4 +273,4 @@ def test_long_lived_clients_reauthenticate(make_oauth_broker, issuer):
         consumer.kill()
         assert "closed" not in consumer.communicate()[1]
     assert accepted >= 6 and broker.metric("martlet_login_sessions_ended_total") == 0
-    assert not errors and "has not logged in again" not in broker.log.read_text()
+    assert not errors and "did not reauthenticate" not in broker.log.read_text()

@@ -170,4 +170,4 @@ def test_password_rotation_while_a_client_is_producing(cluster):
     assert sorted(map(int, values)) == list(range(sent))
     result = subprocess.run(
         [str(BINARY), "topic", "list", "-b", cluster.address, "--timeout", "5s", *flags(login.properties())], capture_output=True)
-    assert result.returncode != 0 and b"the login failed" in result.stderr
+    assert result.returncode != 0 and b"authentication failed" in result.stderr

@@ -43,12 +43,12 @@ def test_invalid_or_missing_credentials_are_rejected(auth_broker):
             ("carol", "wrong", "SCRAM-SHA-256"), ("nobody", "right", "SCRAM-SHA-512"),
             ("alice", "al=ice, secret", "SCRAM-SHA-512")]:
         result = auth_broker.command("topic", "list", user=user, password=password, mechanism=mechanism)
-        assert result.returncode != 0 and b"the login failed" in result.stderr, (user, result)
+        assert result.returncode != 0 and b"authentication failed" in result.stderr, (user, result)
     # An authentication failure is not retried, however long --wait is.
     waiting = auth_broker.command("cluster", "health", "--wait", "10m", "--timeout", "1s", user="nobody", password="x")
-    assert waiting.returncode == 4 and b"the login failed" in waiting.stderr, waiting
+    assert waiting.returncode == 4 and b"authentication failed" in waiting.stderr, waiting
     log = auth_broker.log.read_text()
-    assert "refused a login" in log and "al=ice" not in log and "right" not in log
+    assert "authentication failed" in log and "al=ice" not in log and "right" not in log
     # Try a client that does not authenticate, and one that starts a large request before authenticating.
     result = subprocess.run(
         [str(BINARY), "topic", "list", "-b", auth_broker.sasl_address, "--timeout", "2s"], capture_output=True, timeout=60)
@@ -84,8 +84,8 @@ def test_idle_unauthenticated_connection_is_closed(auth_broker):
 
 
 @pytest.mark.parametrize("settings, reason", [
-    ([], "GSSAPI, the default, is not served"),
-    (["sasl.enabled.mechanisms=PLAIN"], "nobody could log in"),
+    ([], "GSSAPI, the default, is not supported"),
+    (["sasl.enabled.mechanisms=PLAIN"], "no client could authenticate"),
     (["sasl.enabled.mechanisms=PLAIN", "listener.name.sasl_plaintext.plain.sasl.jaas.config=PlainLoginModule required user_a=b"],
      "must end with a semicolon"),
     (["sasl.enabled.mechanisms=PLAIN", "listener.name.sasl_plaintext.plain.sasl.jaas.config="

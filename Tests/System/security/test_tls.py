@@ -35,14 +35,14 @@ def test_client_without_a_required_certificate_is_rejected(make_tls_broker, cert
             [f"ssl.certificate.location={certificates}/client.crt", f"ssl.key.location={certificates}/client.key"]):
         result = broker.martlet("topic", "list", properties=properties)
         assert result.returncode == 0, result
-    assert "a client could not begin an encrypted connection" in broker.log.read_text()
+    assert "TLS handshake with a client failed" in broker.log.read_text()
 
 
 def test_client_rejects_an_untrusted_server(make_tls_broker):
     broker = make_tls_broker()
     unknown = subprocess.run(
         [str(BINARY), "topic", "list", "-b", broker.secure, "-X", "security.protocol=SSL", "--timeout", "3s"], capture_output=True)
-    assert unknown.returncode == 5 and b"the certificate of the peer is refused" in unknown.stderr, unknown
+    assert unknown.returncode == 5 and b"the peer certificate was rejected" in unknown.stderr, unknown
     # Use another address of this machine, which the certificate does not list.
     broker.secure = broker.secure.replace("localhost", "127.0.0.2")
     broker.settings[0] = broker.settings[0].replace("SSL://127.0.0.1", "SSL://0.0.0.0")
@@ -50,7 +50,7 @@ def test_client_rejects_an_untrusted_server(make_tls_broker):
     broker.stop()
     broker.start()
     wrong = broker.martlet("topic", "list", "--timeout", "3s")
-    assert wrong.returncode == 5 and b"IP address mismatch; it is for 127.0.0.1, localhost" in wrong.stderr, wrong
+    assert wrong.returncode == 5 and b"IP address mismatch; the certificate is for 127.0.0.1, localhost" in wrong.stderr, wrong
     assert broker.martlet("topic", "list", properties=["ssl.endpoint.identification.algorithm="]).returncode == 0
 
 
@@ -85,19 +85,19 @@ def test_common_keystore_formats_are_accepted(starts, certificates, tmp_path):
     locked = tmp_path / "locked.pem"
     locked.write_text((certificates / "broker.crt").read_text() + (tmp_path / "locked.key").read_text())
     assert starts(f"ssl.keystore.location={locked}", "ssl.key.password=other") == "started"
-    assert "perhaps for a wrong password" in starts(f"ssl.keystore.location={locked}", "ssl.key.password=wrong")
+    assert "check the password" in starts(f"ssl.keystore.location={locked}", "ssl.key.password=wrong")
 
 
 def test_unusable_keystore_gives_a_helpful_error(starts, certificates, tmp_path):
     assert "set ssl.keystore.location" in starts()
-    assert "there is no such file" in starts("ssl.keystore.location=/nowhere")
+    assert "no such file or directory" in starts("ssl.keystore.location=/nowhere")
     assert "the password is wrong" in starts(f"ssl.keystore.location={certificates}/broker.p12", "ssl.keystore.password=wrong")
     assert "has no private key" in starts(f"ssl.keystore.location={certificates}/broker.crt")
     (tmp_path / "old.jks").write_bytes(bytes.fromhex("feedfeed00000002"))
     assert "keytool -importkeystore" in starts(f"ssl.keystore.location={tmp_path}/old.jks")
     (tmp_path / "text").write_text("a note")
     assert "neither PEM nor PKCS#12" in starts(f"ssl.keystore.location={tmp_path}/text")
-    assert "names the listener OTHER" in starts("listener.name.other.ssl.client.auth=required")
+    assert "refers to unknown listener OTHER" in starts("listener.name.other.ssl.client.auth=required")
 
 
 def test_cluster_nodes_communicate_over_tls(tmp_path, certificates):
@@ -196,7 +196,7 @@ def test_certificates_are_reloaded_without_interrupting_clients(make_tls_broker,
     until(is_replaced)
     own.write_text("nothing")
     broker.process.send_signal(signal.SIGHUP)
-    until(lambda: "the former ones stay in use" in broker.log.read_text())
+    until(lambda: "the previous ones remain in use" in broker.log.read_text())
     assert served_common_name() == "client"
     assert producer.flush(60) == 0 and not errors
 
@@ -316,4 +316,4 @@ def test_openssl_is_not_cleaned_up_at_exit_while_event_loops_use_it(make_tls_bro
     result = subprocess.run(
         [BINARY, "topic", "list", "-b", secured.address, "--timeout", "1s", *(flag for each in login for flag in ("-X", each))],
         env=environment, capture_output=True, timeout=60)
-    assert b"there is no token" in result.stderr and b"libcrypto" not in result.stderr
+    assert b"cannot obtain an OAuth token" in result.stderr and b"libcrypto" not in result.stderr

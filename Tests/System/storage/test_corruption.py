@@ -165,7 +165,7 @@ def test_node_starts_despite_unreadable_checkpoint_files(make_broker, end):
     broker.stop()
     broker.start()
     assert len(values(broker.address, "t")) == 6
-    assert broker.log.read_text().count("a checkpoint cannot be read") == len(CHECKPOINTS)
+    assert broker.log.read_text().count("cannot read a checkpoint file") == len(CHECKPOINTS)
 
 
 def test_lost_records_are_reported_even_if_recovery_points_are_also_lost(make_broker):

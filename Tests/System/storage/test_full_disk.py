@@ -70,7 +70,7 @@ def test_node_starting_on_a_full_disk_logs_it_and_can_be_stopped(make_broker_on,
     broker.kill()
     disk.space = 0
     broker.launch()
-    until(lambda: "waits for free space" in broker.log.read_text(), 60)
+    until(lambda: "waiting for free space" in broker.log.read_text(), 60)
     broker.stop()
     disk.space = -1
     broker.start().stop()
@@ -159,7 +159,7 @@ def test_deletion_on_a_full_disk_frees_space_within_seconds(make_broker_on, smal
 def test_console_health_and_produce_report_low_disk_space(make_broker_on, tmp_path):
     """The disk must be named as the cause.
 
-    Throttling must not show as "All is well", and a rejected produce must not look like a timeout.
+    Throttling must not show as "Cluster healthy", and a rejected produce must not look like a timeout.
     """
     broker = make_broker_on(tmp_path / "data", SETTING, "martlet.disk.reserve.bytes=1", f"martlet.disk.throttle.bytes={1 << 60}")
 
@@ -169,9 +169,9 @@ def test_console_health_and_produce_report_low_disk_space(make_broker_on, tmp_pa
     def overview():
         return send_request(admin_port(broker), "/console/")[2].decode()
 
-    throttled = until(lambda: "throttles producers" in (page := overview()) and page, 60)
-    assert "All is well" not in throttled
-    until(lambda: re.search(r"Disk use <strong>[\d.]+ \w+ of [\d.,]+ \w+</strong>", overview()), 30, "the size of the disk")
+    throttled = until(lambda: "is throttling producers" in (page := overview()) and page, 60)
+    assert "Cluster healthy" not in throttled
+    until(lambda: re.search(r"Disk usage <strong>[\d.]+ \w+ of [\d.,]+ \w+</strong>", overview()), 30, "the size of the disk")
     result = run("cluster", "health")
     assert result.returncode == 10 and "nearly-full-disk" in result.stdout
     broker.stop()
@@ -180,7 +180,7 @@ def test_console_health_and_produce_report_low_disk_space(make_broker_on, tmp_pa
     make_topic(broker.address)
     # On a busy machine, the timeout may expire before the first response.
     result = until(lambda: "is full" in (found := run("produce", "t", "--timeout", "2s", input="1\n")).stderr and found, 60)
-    assert "The disk of the broker is full" in result.stderr and "too long" not in result.stderr, result.stderr
+    assert "The broker's disk is full" in result.stderr and "timed out" not in result.stderr, result.stderr
 
 
 def test_low_disk_space_throttles_producers(make_broker_on, tmp_path):

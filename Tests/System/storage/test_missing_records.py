@@ -204,4 +204,5 @@ def test_corrupt_replica_is_rebuilt_from_its_leader(nodes):  # noqa: F811
     in_sync(nodes, "t", 3)
     assert log.stat().st_size == logs(nodes[0].directory / "t-0")[0].stat().st_size
     kept = [directory.name for directory in victim.directory.glob("t-0.*-stray")]
-    assert len(kept) == 1 and any(kept[0] in line for line in victim.log.read_text().splitlines() if "replacing a damaged log" in line)
+    assert len(kept) == 1
+    assert any(kept[0] in line for line in victim.log.read_text().splitlines() if "replacing a damaged log" in line)

@@ -127,8 +127,8 @@ def test_delete_records_retention_and_disabling_tiering_remove_objects(node, sto
     assert "remote.log.delete.on.disable=true" in refused("remote.storage.enable=false")
     assert "local.retention.ms=-2" in refused("remote.log.copy.disable=true")
     assert "compacted" in refused("cleanup.policy=compact")
-    assert "expected 0 to retention.bytes" in refused("local.retention.bytes=60001")
-    assert "brokers keep it" in refused(f"martlet.remote.id={CLUSTER}")
+    assert "between 0 and retention.bytes" in refused("local.retention.bytes=60001")
+    assert "it is managed by the brokers" in refused(f"martlet.remote.id={CLUSTER}")
     martlet(node, "topic", "set", "t", "remote.log.copy.disable=true", "local.retention.ms=-2", "retention.bytes=-1")
     start = offset(node, "t", -2)
     send(node, "t", range(1000, 1400))
@@ -149,14 +149,14 @@ def test_deleted_topic_is_restored_without_its_deleted_records(node, store):
     wait_until_offloaded(node, "t")
     martlet(node, "topic", "delete-records", "t", "--offset", "55", "-p", "0", "--execute")
     until(lambda: store.names("/start-") and store.names("/topics/"))
-    assert "nothing is to restore" in martlet(node, "topic", "restore", "t", "-y", check=False).stderr
+    assert "nothing to restore" in martlet(node, "topic", "restore", "t", "-y", check=False).stderr
     martlet(node, "topic", "delete", "t", "-y")
     until(lambda: json.loads(martlet(node, "topic", "restore", "-o", "json").stdout)[0]["state"] == "deleted")
     create(node, "t")
     assert "--as NAME" in martlet(node, "topic", "restore", "t", "-y", check=False).stderr
     assert martlet(node, "topic", "restore", "other", check=False).returncode == 3
     plan = martlet(node, "topic", "restore", "t", "--as", "old", "--dry-run").stdout
-    assert "old: 2 partitions, 445 records" in plan and "Does not come back" in plan
+    assert "old: 2 partitions, 445 records" in plan and "Will not be restored" in plan
     martlet(node, "topic", "restore", "t", "--as", "old", "-y")
     martlet(node, "cluster", "set", "martlet.remote.purge.delay.ms=0")
     send(node, "old", range(500, 700))
@@ -194,7 +194,7 @@ def test_lost_cluster_is_restored_with_its_settings_and_offsets(node, store, mak
     assert f"cluster.id={CLUSTER}" in martlet(foreign_broker, "cluster", "restore", "-y", check=False).stderr
     node = make_tiered(store, directory="two")
     plan = martlet(node, "cluster", "restore", "-y").stdout
-    assert "t: 1 partition, 30 records" in plan and "created empty: plain" in plan.split("Does not come back")[1]
+    assert "t: 1 partition, 30 records" in plan and "created empty: plain" in plan.split("Will not be restored")[1]
     assert read(node, "t") == list(range(30))
     for group, position in [("early", 7), ("late", 30)]:
         consumer = Consumer({"bootstrap.servers": node.address, "group.id": group})
@@ -209,7 +209,7 @@ def test_lost_cluster_is_restored_with_its_settings_and_offsets(node, store, mak
     send(node, "t", range(30, 60))
     wait_until_offloaded(node, "t")
     assert read(node, "t") == list(range(60))
-    assert "owns the bucket already" in martlet(node, "cluster", "restore", "-y", check=False).stderr
+    assert "already owns the bucket" in martlet(node, "cluster", "restore", "-y", check=False).stderr
 
 
 def test_large_sequential_read_leaves_few_chunks_in_the_cache(make_tiered, store):

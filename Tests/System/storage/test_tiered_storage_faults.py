@@ -42,14 +42,14 @@ def test_local_records_are_served_while_the_bucket_is_unavailable(node, store):
     assert read(node, "t", "-o", "400") == list(range(400, 800))
     waiting = reader(node, "t")
     until(lambda: "the store does not respond" in health(node))
-    assert "check that it runs" in health(node) and "a request to the bucket has failed" in node.log.read_text()
+    assert "check that it is running" in health(node) and "a bucket request failed" in node.log.read_text()
     assert "the store does not respond" in martlet(node, "doctor", check=False).stdout
     until(lambda: b"the store does not respond" in send_request(admin_port(node), "/console/")[2])
     assert waiting.poll() is None and [offset(node, "t", timestamp) for timestamp in (-2, -4)] == [0, 400]
     store.fault = lambda *_: None
     assert numbers(waiting) == list(range(800))
     wait_until_offloaded(node, "t")
-    until(lambda: "bucket" not in health(node))
+    until(lambda: "bucket" not in (report := health(node)) and "tiered storage" not in report)
 
 
 def test_retention_frees_disk_space_while_the_bucket_is_unavailable(node, store):
@@ -110,7 +110,7 @@ def test_segment_without_its_metadata_object_is_reported(node, store):
     fill(node)
     del store.objects[store.names("/facts/")[0]]
     result = martlet(node, "consume", "t", "--offset", "start", "-e", check=False)
-    assert result.returncode != 0 and not result.stdout and "its facts are missing" in node.log.read_text()
+    assert result.returncode != 0 and not result.stdout and "its metadata is missing" in node.log.read_text()
 
 
 def test_removing_a_quota_unblocks_throttled_transfers(node, store):
@@ -155,7 +155,7 @@ def test_requests_compensate_for_object_store_clock_skew(store, make_tiered):
     fill(node)
     store.clock = -7200
     assert read(node, "t") == list(range(400))
-    assert "the clocks of the store and of this machine differ" in node.log.read_text()
+    assert "clock skew detected between this machine and the object store" in node.log.read_text()
 
 
 def test_expired_credentials_are_reloaded_from_the_shared_credentials_file(store, make_tiered, tmp_path, monkeypatch):
@@ -177,7 +177,7 @@ def test_expired_credentials_are_reloaded_from_the_shared_credentials_file(store
     until(lambda: "the key has expired" in health(node))
     save("next")
     assert numbers(waiting) == list(range(400))
-    assert "[brokers] of" in node.log.read_text() and SECRET not in node.log.read_text()
+    assert "profile [brokers] in" in node.log.read_text() and SECRET not in node.log.read_text()
 
 
 @pytest.mark.parametrize("source", ["identity", "container", "instance"])
@@ -210,7 +210,7 @@ def test_temporary_credentials_are_fetched_and_refreshed(source, store, make_tie
     node = make_tiered(store, f"martlet.remote.credentials={source.replace('identity', 'auto')}")
     fill(node, 100)
     until(lambda: len(given) >= 2)
-    assert read(node, "t") == list(range(100)) and source in node.log.read_text().split("found a key")[1].splitlines()[0]
+    assert read(node, "t") == list(range(100)) and source in node.log.read_text().split("loaded S3 credentials")[1].splitlines()[0]
 
 
 def test_hanging_credential_source_blocks_nothing_while_credentials_are_valid(store, make_tiered, monkeypatch):
@@ -258,7 +258,7 @@ def test_store_with_a_self_signed_certificate(make_tiered, tmp_path):
     store = FaultyStore(files)
     try:
         node = make_tiered(store)
-        until(lambda: "name its authority in martlet.remote.ca.file" in health(node))
+        until(lambda: "set martlet.remote.ca.file to its CA certificate" in health(node))
         node.settings.append(f"martlet.remote.ca.file={files[0]}")
         restart(node)
         fill(node, 100)
@@ -305,14 +305,14 @@ def test_missing_and_damaged_objects_are_reported_and_never_skipped(node, store)
         del store.objects[names[0]], store.objects[names[2]]
         store.objects[names[4]] = store.objects[names[4]][:100] + b"y" + store.objects[names[4]][101:]
     restart(node)
-    until(lambda: f"finds {bases[1] + bases[3] - bases[2]} records of topic t neither" in health(node))
+    until(lambda: f"cannot find {bases[1] + bases[3] - bases[2]} records of topic t on disk" in health(node))
     for start, end in [(0, 0), (bases[1], bases[2]), (bases[3], bases[4])]:
         result = martlet(node, "consume", "t", "--offset", str(start), "-e", "-f", "%o\\n", check=False)
         assert result.returncode != 0 and result.stdout.split() == [str(number) for number in range(start, end)]
     assert "an object is damaged" in node.log.read_text()
     martlet(node, "topic", "delete-records", "t", "--offset", str(bases[5]), "--execute")
     assert read(node, "t") == list(range(bases[5], 1000))
-    until(lambda: "neither" not in health(node))
+    until(lambda: "cannot find" not in health(node))
 
 
 def test_quotas_throttle_uploads_and_remote_reads(store, make_tiered):

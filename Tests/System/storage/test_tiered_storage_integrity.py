@@ -35,7 +35,7 @@ def test_objects_temporarily_missing_from_listings_are_readable_again(node, stor
     fill(node)
     hidden = store.remove(store.names(".log"))
     restart(node)
-    until(lambda: "finds 400 records of topic t neither" in health(node))
+    until(lambda: "cannot find 400 records of topic t on disk" in health(node))
     store.put(hidden)
     restart(node)
     assert read(node, "t") == list(range(400)) and store.names(".log") == sorted(hidden)
@@ -116,7 +116,7 @@ def test_one_misconfigured_broker_does_not_stop_the_backup(make_node, store, mis
     create(two, "t", "--replica-assignment", "2:3")
     send(two, "t", range(200))
     until(lambda: store.names(".log") and store.names("/topics/"))
-    until(lambda: "broker 1 has a problem with the bucket" in health(two))
+    until(lambda: "broker 1 has a tiered storage problem" in health(two))
 
 
 def test_uploads_skip_a_corrupt_batch_and_the_next_leader_uploads_it(make_node, store):
@@ -127,7 +127,7 @@ def test_uploads_skip_a_corrupt_batch_and_the_next_leader_uploads_it(make_node, 
         segment.seek(100)
         segment.write(b"?")
     martlet(one, "topic", "set", "t", "remote.storage.enable=true", "local.retention.ms=1", "-y")
-    until(lambda: offset(one, "t", -5) == 399 and "because its copy is damaged" in health(one))
+    until(lambda: offset(one, "t", -5) == 399 and "because its replica is corrupt" in health(one))
     one.kill()
     wait_until_offloaded(two, "t")
     assert read(two, "t") == list(range(400))

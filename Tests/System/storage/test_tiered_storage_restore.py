@@ -104,7 +104,7 @@ def test_restore_validates_first_and_can_be_retried(make_tiered, store):
     token = owner_token(store)
     martlet(new, "topic", "create", "t")
     refused = restore(new, check=False).stderr
-    assert "topic t: the name is taken" in refused and "the access rules" in refused and owner_token(store) == token
+    assert "topic t: the name is taken" in refused and "ACLs" in refused and owner_token(store) == token
     assert "nothing to keep" in restore(new, "--keep-local", check=False).stderr
     martlet(new, "topic", "delete", "t", "-y")
     new.stop()
@@ -181,7 +181,7 @@ def test_records_of_a_cloned_cluster_never_mix_with_the_original(make_tiered, st
     upload_sealed(original, range(300, 1200))
     restart(original)
     assert read(original, "t") == list(range(1200))
-    until(lambda: "from a copy of this cluster" in health(original))
+    until(lambda: "written by a clone of this cluster" in health(original))
     kill_after_backup(original, store)
     first, second = make_tiered(store, directory="first"), make_tiered(store, directory="second")
     other = re.search(r"--history (\w+)", restore(first, "--read-only").stdout)[1]

@@ -50,7 +50,7 @@ def port(broker):
     """Returns the admin port once the console is ready, which is shortly after the broker starts listening."""
     number = admin_port(broker)
     if getattr(broker, "console_port", None) != number:
-        until(lambda: b"The node opens its logs" not in send_request(number, "/console/")[2])
+        until(lambda: b"The node is loading its logs" not in send_request(number, "/console/")[2])
         broker.console_port = number
     return number
 
