@@ -30,7 +30,7 @@ extension PartitionLog {
     /// Restores the cleaner offset from a checkpoint. Nil means that the log was never compacted.
     package func recordCompacted(below offset: Offset?) { durability.withLock { $0.compaction.cleanedOffset = offset } }
 
-    /// Disables further compaction because a batch cannot be read.
+    /// Disables compaction because a batch cannot be read. The flag is not persisted; a restart or move clears it.
     package func recordUncleanable() { durability.withLock { $0.compaction.isUncleanable = true } }
 
     /// Records that `run` has compacted everything below `offset`. Does nothing if the log was moved since the run

@@ -1,8 +1,8 @@
 // Syncs a log's files to disk, advances its recovery point, and closes it.
 //
 // Invariant: everything below the recovery point is synced, including batches, the indexes of sealed segments and
-// producer snapshots, so startup trusts it without a scan. A failed sync takes the log directory offline
-// (`DirectoryFileSystem`), which prevents any further syncs.
+// producer snapshots, so startup trusts it without a scan. A failed fsync takes the log directory offline
+// (`DirectoryFileSystem`), which prevents any further syncs. A failed open or write during a sync does not.
 //
 // Syncs block, so they run on pool threads. They hold `maintenanceLock`, which excludes truncation, retention and
 // compaction swaps, but not appends. A retired log (one whose directory was deleted or taken over) is not synced.
@@ -45,9 +45,9 @@ extension PartitionLog {
         return endSync(target)
     }
 
-    /// Writes pending leader epochs and producer snapshots, and returns the state to sync, or nil if everything is
-    /// already durable. The caller then either calls `sync(_:)`, or syncs the whole disk once for many logs and calls
-    /// `endSync` on each.
+    /// Writes pending leader epochs and producer snapshots, and returns the state to sync, or nil if the log is retired
+    /// or no sync is due. An epoch change alone does not make a sync due. The caller then either calls `sync(_:)`, or
+    /// syncs the whole disk once for many logs and calls `endSync` on each.
     package func beginSync(includesActive: Bool = true) throws(StorageError) -> SyncTarget? {
         // Check before taking the maintenance lock, which may be held during slow disk I/O.
         guard isSyncDue(includesActive: includesActive) else { return nil }
@@ -148,7 +148,8 @@ extension PartitionLog {
         if let error { throw error }
     }
 
-    /// Syncs everything published so far. If the disk is full, syncs only the records.
+    /// Syncs everything published so far. If the disk is full, syncs only the existing segment files and does not
+    /// advance the recovery point.
     package func syncRecordsAtLeast() throws(StorageError) {
         _ = try syncingRecordsOnFullDisk { () throws(StorageError) in try sync() }
     }

@@ -3,7 +3,8 @@
 // Invariant: `leader-epoch-checkpoint` covers all batches below the recovery point. Crash recovery rebuilds later
 // epochs from the batches. An epoch with no records may be lost.
 //
-// Changes are made in memory. The file is written by the next sync, by retention, or when the log is closed.
+// Changes are made in memory. The file is written by the next sync that has other changes to persist, by retention, or
+// when the log is closed.
 
 package import Basics
 import Environment

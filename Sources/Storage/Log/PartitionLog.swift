@@ -26,7 +26,7 @@
 //
 // - A failed write is undone by `rollBack`. Later writes fail until the partial data has been removed.
 // - A truncation that fails midway blocks writes until it is retried successfully (`needsTruncationRetry`).
-// - A failed sync takes the whole log directory offline (`DirectoryFileSystem`).
+// - A failed fsync is never retried and takes the whole log directory offline (`DirectoryFileSystem`).
 // - Data from earlier runs is verified on first read. Reads stop before damaged bytes and fail if they start in them.
 // - After a crash, `LogLoader` scans from the recovery point and truncates a torn write.
 //
@@ -111,7 +111,8 @@ package final class PartitionLog: Sendable {
         return TimestampedOffset(timestamp: tail.maxTimestamp, offset: tail.maxTimestampOffset)
     }
 
-    /// Raises the log start offset to `offset`, at most to the log end offset. Retention removes the segments below it.
+    /// Raises the log start offset to `offset`, at most to the log end offset. The change is in memory until the next
+    /// checkpoint. Retention removes the segments below it.
     package func advanceStart(to offset: Offset) {
         readers.withLock { readers in
             readers.published.startOffset = max(readers.published.startOffset, min(offset, readers.published.end))

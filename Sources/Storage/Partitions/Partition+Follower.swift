@@ -3,7 +3,8 @@
 // the append lane and is dropped if the leader epoch has changed since the fetch.
 //
 // The replica fetcher calls these functions. The append lane is the partition's single-writer lock. A truncation that
-// has already changed the log is retried after a file error even if the epoch changes.
+// has already changed the log is retried after a file error even if the epoch changes, unless the log directory is
+// offline.
 
 package import Basics
 package import Environment
@@ -221,8 +222,9 @@ extension Partition {
     /// The delay before an incomplete truncation is retried.
     private static let truncationRetryDelay: Duration = .seconds(1)
 
-    /// Runs `task`, retrying until it completes. The lane stays held even across role changes, because until then the
-    /// log is partly truncated or the checkpoints are stale.
+    /// Runs `task`. Retries a file error if the log has already changed and its directory is online; any other failure
+    /// is final. The lane stays held between attempts, even across role changes, because the log is partly truncated or
+    /// the checkpoints are stale.
     private func runTruncation(_ task: TruncationTask, isRetry: Bool = false, pool: any Pool, loop: any EventLoop) {
         pool.run {
             let (result, next) = self.attemptTruncation(task, isRetry: isRetry)

@@ -1,8 +1,8 @@
 // A client for one bucket in an S3-compatible object store. Requests block only the threads of a dedicated pool, which
 // is started on demand and runs at low priority so that client traffic takes precedence.
 //
-// Each object is uploaded in a single PUT with Content-MD5, so a failed upload leaves nothing behind. Optional checksum
-// headers are omitted, because some stores reject them.
+// Each object is uploaded in a single PUT with Content-MD5, so a failed upload leaves no partial object. If only the
+// response was lost, the whole object exists. Optional checksum headers are omitted, because some stores reject them.
 //
 // Failed requests are not retried here, except once after correcting for clock skew. Completions run on the pool's
 // threads.

@@ -86,7 +86,7 @@ package final class CompactionRun: Sendable {
     }
 
     /// Begins compacting `range`. The range must not extend beyond the checkpointed recovery point: compaction leaves
-    /// offset gaps, and recovery treats a gap above the recovery point as lost records.
+    /// offset gaps, and recovery after a reboot treats a gap between segments above the recovery point as lost records.
     package init(_ log: PartitionLog, range: CleanableRange, offsetMap: OffsetMapOptions, now: Timestamp)
         throws(StorageError)
     {

@@ -3,7 +3,7 @@
 //     <topic>-<partition>                      a live partition
 //     <topic>-<partition>.<32 digits>-future   the target of a move between log directories (KIP-113)
 //     <topic>-<partition>.<32 digits>-delete   a deleted partition, removed after `file.delete.delay.ms`
-//     <topic>-<partition>.<32 digits>-stray    a partition unknown to the cluster; an operator may delete it
+//     <topic>-<partition>.<32 digits>-stray    an unassigned, corrupt or misplaced log; inspect it before deleting it
 //
 // Functions that create or rename a directory sync the log directory before returning.
 //
@@ -77,7 +77,8 @@ extension LogDirectory {
         try rename(directory, of: partition, id: id, suffix: LogDirectory.deletedSuffix)
     }
 
-    /// Renames the directory of a partition unknown to the cluster to end in `-stray`. Returns the new path.
+    /// Renames the directory of a log to end in `-stray`, because it is not assigned to this node, is corrupt, or holds
+    /// another partition's records. The broker never loads or deletes the renamed directory. Returns the new path.
     package func renameStray(_ directory: String, of partition: TopicPartition, id: Uuid) throws(StorageError) -> String
     {
         try rename(directory, of: partition, id: id, suffix: LogDirectory.straySuffix)

@@ -54,7 +54,7 @@ package struct MissingRecords: Hashable, Sendable, CustomStringConvertible {
 
     // MARK: File
 
-    /// Reads the file in `directory`; nil if there is none. Throws `.malformed` if it cannot be read.
+    /// Reads the file in `directory`; nil if there is none. Throws `.malformed` if it cannot be parsed.
     package init?(reading directory: String, fileSystem: any FileSystem) throws(StorageError) {
         let path = directory + "/" + MissingRecords.fileName
         let lines = try CheckpointFile.read(path, fieldCount: 3, fileSystem: fileSystem)

@@ -1,5 +1,6 @@
-// The deduplication index: the `martlet-id` header values recently appended to a log. It is built only from the log, so
-// it is the same after a restart or leader change, and rejected batches never affect it.
+// The deduplication index: the `martlet-id` header values recently appended to a log. It is not persisted, but rebuilt
+// from the local log with estimated arrival times after a restart or leader change. A batch in the log counts even if
+// its producer got an error.
 //
 // The ID of a transactional record takes effect when the transaction commits.
 //

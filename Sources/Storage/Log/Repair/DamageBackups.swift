@@ -1,7 +1,9 @@
-// Backs up the damaged bytes and segments that recovery or repair removes from a log, so that no data is destroyed.
+// Backs up the damaged bytes and segments that recovery or repair removes from a log. If the disk is full, recovery
+// truncates a torn write without a complete backup.
 //
 // A backup is named `<segment>.log.<position>.damaged`, with `-2`, `-3` and so on after the position if the name is
-// taken. The broker never reads these files, and an operator may delete them.
+// taken. The broker never reads these files. They may hold the only copy of valid records, so inspect them before
+// deleting them.
 
 import Basics
 import Bytes

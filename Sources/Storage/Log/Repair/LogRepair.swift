@@ -5,7 +5,7 @@
 // files are rebuilt from the batches. An interrupted repair continues when it is run again.
 //
 // All log files are synced afterward. The caller must checkpoint the log end offset as the recovery point, because
-// recovery treats a gap above the recovery point as lost records.
+// recovery after a reboot treats a gap between segments above the recovery point as lost records.
 //
 // The CLI's repair command runs this with the `LogReport` of a preceding check. Derived files are the indexes and the
 // leader epoch checkpoint. A damaged producer snapshot is only removed.

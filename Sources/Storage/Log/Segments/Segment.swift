@@ -241,7 +241,7 @@ package final class Segment: Sendable {
         }
     }
 
-    /// Adds `lastTimeEntry` to the time index, and writes all indexes to their files.
+    /// Adds `lastTimeEntry` to the time index, and writes all indexes to their files without syncing them.
     package func writeIndexes(endingWith lastTimeEntry: TimeIndex.Entry?) throws(StorageError) {
         let (offsets, times, aborted) = state.withLock { state in
             if let lastTimeEntry { state.times?.append(lastTimeEntry) }
