@@ -66,7 +66,7 @@ private struct SavedOffsets {
 
     mutating func add(_ states: [SharePartitionKey: StoredShareState]) {
         for (key, stored) in states {
-            guard let topic = image.topics[key.topicId]?.name, let start = stored.state.startOffset else { continue }
+            guard let topic = image.topics[key.topicId]?.name, let start = stored.startOffset else { continue }
             entries[name("shares", of: key.description, in: .shares), default: []].append(
                 (key.groupId, TopicPartition(topic, key.partition), start))
         }

@@ -79,6 +79,8 @@ package final class LocalShareGroups {
     var discardedRecords = DiscardedRecords()
     /// The size limit of a stored state; nil until the share state topic exists.
     private(set) var maxStateBytes: Int?
+    /// Whether every broker, and thus every possible share coordinator and queue leader, supports packed states.
+    private(set) var allowsPackedStates = false
     private var hasView = false
     /// Set at shutdown, after which requests no longer wait for records.
     package var isDraining = false
@@ -253,7 +255,10 @@ package final class LocalShareGroups {
     package func updateView() {
         let view = context.view
         let maxBytes = stateClient.topic?.configuration.maxMessageBytes
-        let hasNewDefaults = view.changes.clusterSettingsChanged || maxBytes != maxStateBytes
+        let allowsPacked = view.image.brokers.values.allSatisfy { $0.supports(.largeQueues) }
+        let hasNewDefaults =
+            view.changes.clusterSettingsChanged || maxBytes != maxStateBytes || allowsPacked != allowsPackedStates
+        allowsPackedStates = allowsPacked
         maxStateBytes = maxBytes
         for id in hasNewDefaults ? groups.keys.sorted() : view.changes.groups { groups[id]?.updateView() }
         let configured =

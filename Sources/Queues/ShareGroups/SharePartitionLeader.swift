@@ -62,6 +62,11 @@ final class SharePartitionLeader {
     private var pendingCompletions: [(ShareResult) -> Void] = []
     /// Completion handlers for the acknowledgements in the in-flight write; empty unless `window.isWriting`.
     private var inFlightCompletions: [(ShareResult) -> Void] = []
+    /// Completion handlers of `store` calls that wait for the next pass of writes to begin, and for the current one to
+    /// end. A pass is usually a single write.
+    private var pendingStores: [(ShareResult) -> Void] = []
+    private var inFlightStores: [(ShareResult) -> Void] = []
+    private var continuesWritePass = false
     private lazy var timer = EarliestTimer(on: loop) { [weak self] in self?.expire() }
     private var writeBackoff = Backoff(from: .milliseconds(100), to: .seconds(10))
     /// Blocks writes during the backoff.
@@ -180,11 +185,15 @@ final class SharePartitionLeader {
             return chooseStartOffset(stored.stateEpoch)
         }
         guard stored.endOffset <= validEnd else { return truncate(stored, to: validEnd) }
-        var window = SharePartition(stored, startOffset: start, settings: group.settings.window, moment: moment)
-        // A start offset that was reset, or stored by an older release, has no leader epochs. Store them now, so that a
-        // later log truncation can be detected.
-        if !hasEpochs, stored.endOffset > 0 { window.requestWrite() }
-        activate(window)
+        let makeWindow = { @Sendable [settings = group.settings.window, moment] in
+            var window = SharePartition(stored, startOffset: start, settings: settings, moment: moment)
+            // A start offset that was reset, or stored by an older release, has no leader epochs. Store them now, so
+            // that a later log truncation can be detected.
+            if !hasEpochs, stored.endOffset > 0 { window.requestWrite() }
+            return window
+        }
+        // Millions of ranges would stall the loop.
+        if stored.packed == nil { activate(makeWindow()) } else { runOnPool(makeWindow, completion: activate) }
     }
 
     /// Discards the state of records that the log has lost. Nothing is delivered or deleted until the coordinator has
@@ -231,6 +240,7 @@ final class SharePartitionLeader {
 
     private func activate(_ window: SharePartition) {
         self.window = window
+        applyGroupSettings()
         self.window.invalidateExpiries()
         state = .active
         waitingSince = nil
@@ -267,7 +277,7 @@ final class SharePartitionLeader {
     func verify() {
         guard case .active = state, !isVerifying else { return }
         isVerifying = true
-        stateClient.read(stateKey, leaderEpoch: leaderEpoch.rawValue) { [self] result in
+        stateClient.read(stateKey, leaderEpoch: leaderEpoch.rawValue, needsRanges: false) { [self] result in
             guard !isClosed else { return }
             isVerifying = false
             switch result {
@@ -321,7 +331,7 @@ final class SharePartitionLeader {
     /// Writes the pending changes, and reports the result.
     func store(_ completion: @escaping (ShareResult) -> Void) {
         guard case .active = state else { return completion(ShareResult(.notLeaderOrFollower)) }
-        pendingCompletions.append(completion)
+        pendingStores.append(completion)
         window.requestWrite()
         update()
     }
@@ -364,20 +374,38 @@ final class SharePartitionLeader {
         precondition(inFlightCompletions.isEmpty, "only one state write may be in flight per share partition")
         inFlightCompletions = pendingCompletions
         pendingCompletions = []
+        if !continuesWritePass { inFlightStores = exchange(&pendingStores, with: []) }
         lastWrite = loop.now
         waitingSince = waitingSince ?? lastWrite
+        submit(write)
+    }
+
+    private func submit(_ write: ShareWrite) {
         stateClient.write(
             stateKey, change: write, stateEpoch: window.stateEpoch, leaderEpoch: leaderEpoch.rawValue,
             checkpoint: encodedCheckpoint
         ) { [self] code in
-            finishWrite(code)
+            guard code == .recordListTooLarge, cursor != nil, !window.allowsPackedState, !write.batches.isEmpty,
+                !isClosed
+            else { return finishWrite(code) }
+            // The window grew large before the coordinator was downgraded. Retrying would stop the queue for good, so
+            // store only the start offset and the checkpoint.
+            context.logger.warning(
+                "share",
+                message: """
+                    the share coordinator cannot store this many out-of-order acknowledgements until all brokers are \
+                    upgraded; their messages may be redelivered after a leader change
+                    """,
+                fields: [("group", group.id), ("partition", "\(replica.id)")], atMostEvery: .seconds(10))
+            submit(ShareWrite(startOffset: write.startOffset, completeCount: write.completeCount, batches: []))
         }
     }
 
     private func finishWrite(_ code: ErrorCode) {
         guard !isClosed else { return }
         precondition(window.isWriting, "a state write must complete only once")
-        let finished = inFlightCompletions
+        continuesWritePass = code == .none && window.isWritePassIncomplete
+        let finished = inFlightCompletions + (continuesWritePass ? [] : exchange(&inFlightStores, with: []))
         inFlightCompletions = []
         let result = ShareResult(code.forShareAcknowledge)
         if code.invalidatesState {
@@ -458,10 +486,15 @@ final class SharePartitionLeader {
         else {
             return group.remove(self)
         }
-        window.settings = group.settings.window
+        applyGroupSettings()
         apply(topic)
         update()
         group.removeIfUnused(self)
+    }
+
+    private func applyGroupSettings() {
+        window.settings = group.settings.window
+        window.allowsPackedState = group.localGroups.allowsPackedStates
     }
 
     private func apply(_ topic: TopicView) {
@@ -514,7 +547,9 @@ final class SharePartitionLeader {
         timer.cancel()
         if let appendWatch { replica.unwatch(appendWatch) }
         appendWatch = nil
-        let pending = inFlightCompletions + pendingCompletions
+        let pending = inFlightCompletions + inFlightStores + pendingCompletions + pendingStores
+        inFlightStores = []
+        pendingStores = []
         inFlightCompletions = []
         pendingCompletions = []
         for completion in pending { completion(ShareResult(.notLeaderOrFollower)) }

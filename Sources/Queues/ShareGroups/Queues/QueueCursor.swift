@@ -68,7 +68,10 @@ package final class QueueCursor {
 
     /// The stored state always fits this many acquired records plus as many other runs (ranges of records with equal
     /// state), whatever their outcomes.
-    package var maxAcquired: Int { min(10_000, partition.window.settings.maxUnfinished * 2 / 3) }
+    package var maxAcquired: Int {
+        guard !partition.window.allowsPackedState else { return ShareStateSettings.maxPackedUnfinished * 2 / 3 }
+        return min(10_000, partition.window.settings.maxUnfinished * 2 / 3)
+    }
     package var hasRunCapacity: Bool { partition.window.runs.count < maxAcquired }
 
     /// Returns nil if the record is not ready.

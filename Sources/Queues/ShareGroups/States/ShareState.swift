@@ -60,8 +60,10 @@ package struct ShareState: Equatable, Sendable {
     package var startOffset: Int64?
     /// The number of complete records from `startOffset` on; nil if unknown.
     package var completeCount: Int32?
-    /// Ascending and disjoint.
+    /// Ascending and disjoint. Incomplete, and to be ignored, if `packed` is set.
     package var batches: [ShareStateBatch]
+    /// All ranges of a state that is too large for Kafka's format.
+    package var packed: PackedRanges?
     /// The encoded `ShareCheckpoint`; empty if the last leader or coordinator did not maintain one.
     package var checkpoint = ByteSlice.empty
 
@@ -72,15 +74,21 @@ package struct ShareState: Equatable, Sendable {
         self.batches = batches
     }
 
+    /// The ranges in either format.
+    package var allBatches: AnySequence<ShareStateBatch> {
+        packed.map { AnySequence($0.batches) } ?? AnySequence(batches)
+    }
+
     /// The offset after the last record that the state covers.
-    var endOffset: Int64 { max(startOffset ?? 0, batches.last.map { $0.last + 1 } ?? 0) }
+    var endOffset: Int64 { max(startOffset ?? 0, packed?.endOffset ?? batches.last.map { $0.last + 1 } ?? 0) }
 
     /// Discards the state of all records from `end` on.
     mutating func truncate(to end: Int64) {
         startOffset = startOffset.map { min($0, end) }
-        batches.removeAll { $0.first >= end }
-        if let index = batches.indices.last { batches[index].last = min(batches[index].last, end - 1) }
+        batches = ShareStateMerge.clipped(batches, below: end)
+        packed?.truncate(to: end)
         completeCount = Int32(
-            clamping: batches.filter(\.state.isFinal).reduce(Int64(0)) { $0 + ($1.last - $1.first + 1) })
+            clamping: packed?.completeCount
+                ?? batches.filter(\.state.isFinal).reduce(Int64(0)) { $0 + ($1.last - $1.first + 1) })
     }
 }

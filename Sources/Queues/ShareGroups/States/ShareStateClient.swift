@@ -55,24 +55,45 @@ package final class ShareStateClient {
         return context.peers.coordinator(of: key.description, in: .shares)
     }
 
-    /// Reads the state, which fences leaders with earlier epochs.
+    /// Reads the state, which fences leaders with earlier epochs. Without `needsRanges`, the result may lack them.
     func read(
-        _ key: SharePartitionKey, leaderEpoch: Int32,
+        _ key: SharePartitionKey, leaderEpoch: Int32, needsRanges: Bool = true,
+        completion: @escaping (Result<ShareState, ShareStateError>) -> Void
+    ) {
+        readPages(key, leaderEpoch: leaderEpoch, from: needsRanges ? 0 : .max, after: nil, completion: completion)
+    }
+
+    /// `previous` is the state with the pages below `offset`.
+    private func readPages(
+        _ key: SharePartitionKey, leaderEpoch: Int32, from offset: Int64, after previous: ShareState?,
         completion: @escaping (Result<ShareState, ShareStateError>) -> Void
     ) {
         let operation = ReadShareGroupStateRequest.PartitionData {
             $0.leaderEpoch = leaderEpoch
             $0.keepsCheckpoint = true
+            $0.pageOffset = offset
         }
-        reads.send(operation, of: key) { result in
-            completion(
-                result.map {
-                    var state = ShareState(
-                        stateEpoch: $0.stateEpoch, startOffset: $0.startOffset.ifNotNegative,
-                        batches: $0.stateBatches.compactMap { ShareStateBatch($0) })
-                    state.checkpoint = $0.checkpoint
-                    return state
-                })
+        reads.send(operation, of: key) { [weak self] result in
+            guard case .success(let page) = result else { return completion(.failure(ShareStateError(result.code))) }
+            var state = ShareState(
+                stateEpoch: page.stateEpoch, startOffset: page.startOffset.ifNotNegative,
+                batches: page.stateBatches.compactMap { ShareStateBatch($0) })
+            state.checkpoint = page.checkpoint
+            guard page.nextPageOffset >= 0 else { return completion(.success(state)) }
+            var packed = previous?.packed ?? PackedRanges()
+            state.packed = packed
+            // A reset or a delayed write may have changed the state between two pages. The caller then starts over.
+            guard previous ?? state == state else {
+                return completion(.failure(ShareStateError(.coordinatorLoadInProgress)))
+            }
+            packed.append(page: page.packedRanges)
+            state.packed = packed
+            guard page.nextPageOffset < .max else { return completion(.success(state)) }
+            guard page.nextPageOffset > offset, packed.count <= ShareStateSettings.maxPackedRanges else {
+                return completion(.failure(ShareStateError(.corruptMessage)))
+            }
+            self?.readPages(
+                key, leaderEpoch: leaderEpoch, from: page.nextPageOffset, after: state, completion: completion)
         }
     }
 
@@ -91,7 +112,7 @@ package final class ShareStateClient {
             $0.deliveryCompleteCount = change.completeCount
             $0.stateBatches = change.batches.map { WriteShareGroupStateRequest.StateBatch($0) }
         }
-        writes.send(operation, of: key) { completion($0.code) }
+        writes.send(operation, of: key, rangeCount: change.batches.count) { completion($0.code) }
     }
 
     /// Resets the state. Without `startOffset`, the first leader applies `share.auto.offset.reset`.
@@ -140,6 +161,7 @@ private final class ShareStateSender<Request: ShareStateRequest> {
         let operation: Operation
         let deadline: Instant
         let completion: (Outcome) -> Void
+        var rangeCount = 0
         var backoff = Backoff(from: .milliseconds(20), to: .seconds(1))
 
         init(_ key: SharePartitionKey, operation: Operation, deadline: Instant, completion: @escaping (Outcome) -> Void)
@@ -166,6 +188,8 @@ private final class ShareStateSender<Request: ShareStateRequest> {
     /// Limits queued calls. More than one per led partition is rare.
     private static var maxWaiting: Int { 100_000 }
     private static var maxPartitionsPerRequest: Int { 1000 }
+    /// A request with this many ranges takes no further calls.
+    private static var maxRangesPerRequest: Int { 32_768 }
 
     private let context: LoopContext
     private unowned let client: ShareStateClient
@@ -182,7 +206,9 @@ private final class ShareStateSender<Request: ShareStateRequest> {
     }
 
     /// Sends a call to the coordinator of `key`. Completes exactly once, and never synchronously.
-    func send(_ operation: Operation, of key: SharePartitionKey, completion: @escaping (Outcome) -> Void) {
+    func send(
+        _ operation: Operation, of key: SharePartitionKey, rangeCount: Int = 0, completion: @escaping (Outcome) -> Void
+    ) {
         guard waitingCount < ShareStateSender.maxWaiting else {
             return context.loop.runNext { completion(.failure(ShareStateError(.coordinatorNotAvailable))) }
         }
@@ -191,6 +217,7 @@ private final class ShareStateSender<Request: ShareStateRequest> {
         operation.partition = key.partition
         let pending = PendingCall(
             key, operation: operation, deadline: context.loop.now + ShareStateSender.timeout, completion: completion)
+        pending.rangeCount = rangeCount
         queues[key, default: []].append(pending)
         if queues[key]?.count == 1 { begin(pending) }
     }
@@ -220,10 +247,17 @@ private final class ShareStateSender<Request: ShareStateRequest> {
             }
         }
         for (destination, calls) in byDestination.sorted(by: { $0.key < $1.key }) {
-            for start in stride(from: 0, to: calls.count, by: ShareStateSender.maxPartitionsPerRequest) {
-                send(
-                    Array(calls[start..<min(start + ShareStateSender.maxPartitionsPerRequest, calls.count)]),
-                    to: destination)
+            var start = 0
+            var rangeCount = 0
+            for end in 1...calls.count {
+                rangeCount += calls[end - 1].rangeCount
+                guard
+                    end == calls.count || end - start == ShareStateSender.maxPartitionsPerRequest
+                        || rangeCount >= ShareStateSender.maxRangesPerRequest
+                else { continue }
+                send(Array(calls[start..<end]), to: destination)
+                start = end
+                rangeCount = 0
             }
         }
     }

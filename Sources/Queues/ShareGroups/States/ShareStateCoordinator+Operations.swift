@@ -46,28 +46,37 @@ extension ShareStateCoordinator {
                 state,
                 leaderEpoch: existing?.leaderEpoch ?? 0, snapshotEpoch: existing?.snapshotEpoch ?? -1,
                 at: moment.wallClock)
-            emit(.snapshot(key, fresh.nextSnapshot(at: moment.wallClock)), result: &result, moment: moment)
+            emitSnapshot(of: fresh, key: key, result: &result, moment: moment)
         }
         return result
     }
 
     /// Returns the state. A new leader epoch is committed before the response, which fences the previous leader.
+    ///
+    /// A packed state is returned in pages. `pageOffset` is nil for a leader that cannot read them.
     package mutating func read(
-        _ key: SharePartitionKey, leaderEpoch: Int32, keepsCheckpoint: Bool = false, topicExists: Bool,
-        token: ShareStateToken, moment: Moment
+        _ key: SharePartitionKey, leaderEpoch: Int32, keepsCheckpoint: Bool = false, pageOffset: Int64? = nil,
+        topicExists: Bool, token: ShareStateToken, moment: Moment
     ) -> ShareStateResult {
         var result = ShareStateResult()
         guard
-            let existing = admit(
+            var existing = admit(
                 key, leaderEpoch: leaderEpoch, stateEpoch: nil, topicExists: topicExists, token: token, result: &result)
         else { return result }
-        result.respond(token, reply: .state(existing.state))
+        // An older leader gets any state that it could have written itself. Of a larger one it gets a subset, and the
+        // rest is discarded, because that leader will not keep it consistent with the log.
+        if pageOffset == nil, existing.isPacked, existing.maxBatchCount > 2 * settings.maxBatches {
+            existing.discardPackedRanges(settings)
+            emitSnapshot(of: existing, key: key, result: &result, moment: moment)
+            existing = states[key] ?? existing
+        }
+        result.respond(token, reply: ShareStateReply(existing.state, pageOffset: pageOffset))
         guard leaderEpoch > existing.leaderEpoch else { return result }
         var change = ShareStateChange(
             stateEpoch: existing.stateEpoch, leaderEpoch: leaderEpoch, startOffset: existing.startOffset,
             completeCount: existing.completeCount, batches: [])
         if keepsCheckpoint { change.checkpoint = existing.checkpoint }
-        emit(record(of: change, key: key, existing: existing, moment: moment), result: &result, moment: moment)
+        store(prepare(change, for: existing), key: key, result: &result, moment: moment)
         return result
     }
 
@@ -76,61 +85,60 @@ extension ShareStateCoordinator {
         _ change: ShareStateChange, key: SharePartitionKey, topicExists: Bool, token: ShareStateToken, moment: Moment
     ) -> ShareStateResult {
         var result = ShareStateResult()
-        // `prepareWrite` drops its reference to the state first, so that `emit` mutates it without a copy.
-        if let record = prepareWrite(
-            change, key: key, topicExists: topicExists, token: token, result: &result, moment: moment)
-        {
-            emit(record, result: &result, moment: moment)
+        // `admitWrite` drops its reference to the state first, so that `store` mutates it without a copy.
+        if let write = admitWrite(change, key: key, topicExists: topicExists, token: token, result: &result) {
+            store(write, key: key, result: &result, moment: moment)
         }
         return result
     }
 
-    private func prepareWrite(
+    private struct PreparedWrite {
+        var updates: [ShareUpdateValue]
+        var truncation: Int64?
+        var needsSnapshot: Bool
+    }
+
+    private func admitWrite(
         _ change: ShareStateChange, key: SharePartitionKey, topicExists: Bool, token: ShareStateToken,
-        result: inout ShareStateResult, moment: Moment
-    ) -> ShareStateRecord? {
+        result: inout ShareStateResult
+    ) -> PreparedWrite? {
         guard
             let existing = admit(
                 key, leaderEpoch: change.leaderEpoch, stateEpoch: change.stateEpoch, topicExists: topicExists,
                 token: token, result: &result)
         else { return nil }
-        guard hasCapacity(for: change, in: existing) else {
+        guard existing.maxBatchCount + 2 * change.batches.count <= ShareStateSettings.maxPackedRanges else {
             result.reject(
                 token, code: .recordListTooLarge,
-                reason: """
-                    The share partition state has too many offset ranges to fit within max.message.bytes of \
-                    __share_group_state.
-                    """)
+                reason: "The share partition state would exceed \(ShareStateSettings.maxPackedRanges) offset ranges.")
             return nil
         }
         result.respond(token, reply: .done)
-        return record(of: change, key: key, existing: existing, moment: moment)
+        return prepare(change, for: existing)
     }
 
-    /// Whether both the update and a snapshot of the resulting state fit into a record.
-    private func hasCapacity(for change: ShareStateChange, in existing: StoredShareState) -> Bool {
-        guard existing.maxBatchCount + change.batches.count > settings.maxBatches else { return true }
-        let update = existing.update(with: change)
-        var updated = existing
-        updated.apply(update)
-        return max(update.stateBatches.count, updated.state.batches.count) <= settings.maxBatches
-    }
-
-    private func record(
-        of change: ShareStateChange, key: SharePartitionKey, existing: StoredShareState, moment: Moment
-    ) -> ShareStateRecord {
-        let update = existing.update(with: change)
+    private func prepare(_ change: ShareStateChange, for existing: StoredShareState) -> PreparedWrite {
         // A repeated truncation must not discard the acknowledgements that followed the first one.
         let truncation = change.truncationOffset.flatMap {
             change.revision > ShareCheckpoint.revision(of: existing.checkpoint) ? $0 : nil
         }
-        guard truncation != nil || existing.needsSnapshot(after: settings.updatesPerSnapshot) else {
-            return .update(key, update)
+        // A new leader may repeat its read at an older coordinator, which learns the last range only from a snapshot.
+        let exposesLastRange = existing.isPacked && change.leaderEpoch > existing.leaderEpoch
+        return PreparedWrite(
+            updates: existing.updates(with: change, settings: settings), truncation: truncation,
+            needsSnapshot: truncation != nil || exposesLastRange || existing.needsSnapshot(settings))
+    }
+
+    private mutating func store(
+        _ write: PreparedWrite, key: SharePartitionKey, result: inout ShareStateResult, moment: Moment
+    ) {
+        guard write.needsSnapshot || outgrowsRecord(key, with: write.updates), var updated = states[key] else {
+            for update in write.updates { emit(.update(key, update), result: &result, moment: moment) }
+            return
         }
-        var updated = existing
-        updated.apply(update)
-        if let truncation { updated.truncate(to: truncation) }
-        return .snapshot(key, updated.nextSnapshot(at: moment.wallClock))
+        for update in write.updates { updated.apply(update) }
+        if let truncation = write.truncation { updated.truncate(to: truncation) }
+        emitSnapshot(of: updated, key: key, result: &result, moment: moment)
     }
 
     /// Deleting a missing state succeeds.
@@ -186,6 +194,21 @@ extension ShareStateCoordinator {
             return nil
         }
         return existing
+    }
+}
+
+extension ShareStateReply {
+    fileprivate init(_ state: ShareState, pageOffset: Int64?) {
+        var state = state
+        let packed = state.packed.take()
+        if let packed, let pageOffset {
+            let page = packed.page(from: pageOffset, maxBytes: ShareStateSettings.maxPageBytes)
+            state.batches = []
+            self = .page(state, ranges: page.bytes, next: page.next)
+        } else {
+            if let packed { state.batches = Array(packed.batches) }
+            self = .state(state)
+        }
     }
 }
 

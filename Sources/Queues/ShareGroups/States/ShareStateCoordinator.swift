@@ -8,6 +8,7 @@
 // log offset (`committed`).
 
 package import Basics
+package import Bytes
 package import CoordinatorKit
 package import KafkaProtocol
 
@@ -17,6 +18,8 @@ package typealias ShareStateToken = ReplyToken<ShareStateReply>
 package enum ShareStateReply: Sendable, Equatable {
     case done
     case state(ShareState)
+    /// A packed state without its ranges, and one page of them. `next` is the offset of the following page, if any.
+    case page(ShareState, ranges: ByteSlice, next: Int64?)
     /// Nil for a partition without a state.
     case summary(StoredShareState?)
     case refused(ErrorCode, reason: String)
@@ -49,12 +52,22 @@ package struct ShareStateCoordinator: CoordinatorCore {
     private var nextSnapshots: Instant?
     /// States that are due for a new snapshot.
     private var outdated: [SharePartitionKey] = []
+    /// The ranges of the snapshot parts that were replayed last. Parts are discarded unless their snapshot record
+    /// directly follows them.
+    private var snapshotParts = PackedRanges()
+    /// While loading, the log offset of the first of those parts.
+    private var firstPartOffset = Offset.zero
 
     package init(_ settings: ShareStateSettings) { self.settings = settings }
 
     // MARK: Records
 
     package mutating func replay(_ record: ShareStateRecord, moment: Moment) {
+        if case .update(_, let value) = record, value.snapshotPart >= 0 {
+            if value.snapshotPart == 0 { snapshotParts = PackedRanges() }
+            return snapshotParts.append(page: value.packedRanges)
+        }
+        defer { if snapshotParts.count > 0 { snapshotParts = PackedRanges() } }
         switch record {
         case .snapshot(let key, nil):
             guard states.removeValue(forKey: key) != nil else { return }
@@ -62,7 +75,7 @@ package struct ShareStateCoordinator: CoordinatorCore {
             topics[key.topicId] = count > 0 ? count : nil
         case .snapshot(let key, let value?):
             if states[key] == nil { topics[key.topicId, default: 0] += 1 }
-            states[key] = StoredShareState(value)
+            states[key] = StoredShareState(value, parts: snapshotParts)
         // An update without a snapshot is obsolete: its snapshot was pruned, or the state was deleted.
         case .update(let key, let value): states[key]?.apply(value)
         case .other: break
@@ -70,7 +83,9 @@ package struct ShareStateCoordinator: CoordinatorCore {
     }
 
     package mutating func loaded(_ record: ShareStateRecord, at offset: Offset) {
-        if case .snapshot(let key, let value) = record { offsets.load(key, at: offset, isTombstone: value == nil) }
+        if case .update(_, let value) = record, value.snapshotPart == 0 { firstPartOffset = offset }
+        guard case .snapshot(let key, let value) = record else { return }
+        offsets.load(key, at: value?.isPacked == true ? firstPartOffset : offset, isTombstone: value == nil)
     }
 
     mutating func emit(_ record: ShareStateRecord, result: inout ShareStateResult, moment: Moment) {
@@ -79,6 +94,31 @@ package struct ShareStateCoordinator: CoordinatorCore {
         result.records.append(record)
         result.endPart()
         hasNewRecords = true
+    }
+
+    /// Replaces the state of `key` with `state`.
+    mutating func emitSnapshot(
+        of state: StoredShareState, key: SharePartitionKey, result: inout ShareStateResult, moment: Moment
+    ) {
+        let (parts, value) = state.nextSnapshot(at: moment.wallClock, settings: settings)
+        // The parts repeat the fields of the current state, because they may reach the log without the snapshot.
+        let current = states[key] ?? state
+        for (index, ranges) in parts.enumerated() {
+            emit(.update(key, current.snapshotPart(index, ranges: ranges)), result: &result, moment: moment)
+        }
+        emit(.snapshot(key, value), result: &result, moment: moment)
+    }
+
+    /// Whether the state of `key` is in Kafka's format, and `updates` would make it too large for that.
+    mutating func outgrowsRecord(_ key: SharePartitionKey, with updates: [ShareUpdateValue]) -> Bool {
+        let count = updates.reduce(0) { $0 + $1.stateBatches.count }
+        // Each changed range can split an existing one.
+        guard count > 0, (states[key]?.maxBatchCount ?? 0) + 2 * count > settings.maxBatches else { return false }
+        // Tighten the bound, so that the following writes pass the cheap test again.
+        states[key]?.mergeRecent()
+        guard var updated = states[key] else { return false }
+        for update in updates { updated.apply(update) }
+        return max(count, updated.state.batches.count) > settings.maxBatches
     }
 
     package mutating func recorded(in number: UInt64) { offsets.recorded(in: number) }
@@ -130,12 +170,14 @@ package struct ShareStateCoordinator: CoordinatorCore {
             hasNewRecords = false
         }
         let wasIdle = !hasNewRecords
-        for key in outdated.suffix(ShareStateCoordinator.maxSnapshotsPerTick).reversed() {
+        for _ in 0..<min(outdated.count, ShareStateCoordinator.maxSnapshotsPerTick) {
+            let key = outdated.removeLast()
             guard let stored = states[key] else { continue }
-            emit(.snapshot(key, stored.nextSnapshot(at: moment.wallClock)), result: &result, moment: moment)
+            emitSnapshot(of: stored, key: key, result: &result, moment: moment)
+            // A packed state can have megabytes, which is enough work for one tick.
+            if stored.isPacked { break }
         }
         if wasIdle { hasNewRecords = false }
-        outdated.removeLast(min(outdated.count, ShareStateCoordinator.maxSnapshotsPerTick))
         nextSnapshots = moment.now + (outdated.isEmpty ? settings.snapshotInterval : .milliseconds(10))
     }
 

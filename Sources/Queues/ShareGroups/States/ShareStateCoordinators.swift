@@ -186,13 +186,19 @@ extension ReadShareGroupStateRequest.PartitionData: ShareStateOperation {
         moment: Moment
     ) -> ShareStateResult {
         core.read(
-            key, leaderEpoch: leaderEpoch, keepsCheckpoint: keepsCheckpoint, topicExists: topicExists, token: token,
+            key, leaderEpoch: leaderEpoch, keepsCheckpoint: keepsCheckpoint, pageOffset: pageOffset.ifNotNegative,
+            topicExists: topicExists, token: token,
             moment: moment)
     }
 }
 
 extension ReadShareGroupStateResponse.PartitionResult: ShareStatePartitionResult {
     package mutating func fill(_ reply: ShareStateReply) {
+        if case .page(let state, let ranges, let next) = reply {
+            packedRanges = ranges
+            nextPageOffset = next ?? .max
+            return fill(.state(state))
+        }
         guard case .state(let state) = reply else { return }
         stateEpoch = state.stateEpoch
         checkpoint = state.checkpoint

@@ -25,7 +25,8 @@ package enum ShareStateMerge {
         return union(normalized(changes[..<middle]), changes: normalized(changes[middle...]))
     }
 
-    private static func condensed(_ batches: [ShareStateBatch]) -> [ShareStateBatch] {
+    /// Merges adjacent complete ranges.
+    static func condensed(_ batches: [ShareStateBatch]) -> [ShareStateBatch] {
         var condensed: [ShareStateBatch] = []
         for batch in batches {
             guard var last = condensed.last, last.state.isFinal, batch.state.isFinal, last.last + 1 == batch.first
@@ -41,7 +42,13 @@ package enum ShareStateMerge {
         return condensed
     }
 
-    private static func clipped(_ batches: [ShareStateBatch], from start: Int64?) -> [ShareStateBatch] {
+    static func clipped(_ batches: [ShareStateBatch], below end: Int64) -> [ShareStateBatch] {
+        var kept = batches.filter { $0.first < end }
+        if let index = kept.indices.last { kept[index].last = min(kept[index].last, end - 1) }
+        return kept
+    }
+
+    static func clipped(_ batches: [ShareStateBatch], from start: Int64?) -> [ShareStateBatch] {
         guard let start, batches.contains(where: { $0.first < start }) else { return batches }
         return batches.compactMap { batch in
             guard batch.last >= start else { return nil }
@@ -52,7 +59,7 @@ package enum ShareStateMerge {
     }
 
     /// Both inputs must be ascending and disjoint.
-    private static func union(_ stored: [ShareStateBatch], changes: [ShareStateBatch]) -> [ShareStateBatch] {
+    static func union(_ stored: [ShareStateBatch], changes: [ShareStateBatch]) -> [ShareStateBatch] {
         var left = RemainingBatches(stored)
         var right = RemainingBatches(changes)
         var merged: [ShareStateBatch] = []
@@ -85,7 +92,7 @@ package enum ShareStateMerge {
 }
 
 /// A cursor that consumes ranges from the front.
-private struct RemainingBatches {
+struct RemainingBatches {
     private let batches: [ShareStateBatch]
     private var index = 0
     private(set) var first: ShareStateBatch?

@@ -3,6 +3,13 @@
 // A batch here is a range of offsets with the same delivery state. The checkpoint is an encoded `ShareCheckpoint` from
 // the partition leader; one with an older revision never replaces a newer one. In records, -1 stands for an unknown
 // start offset or count.
+//
+// A state is stored in Kafka's format while its snapshot fits into one record. A larger state is packed
+// (`PackedRanges`), and stored in tagged fields that older releases and Apache Kafka ignore:
+//
+// - Its snapshot is a series of parts, followed by the snapshot record that makes them take effect.
+// - Other coordinators see only the start offset and a subset of the ranges, so they may redeliver but never skip.
+// - An update from such a coordinator discards the packed ranges, because they may be wrong by then.
 
 import Basics
 package import Bytes
@@ -20,6 +27,8 @@ package struct StoredShareState: Equatable, Sendable {
     package internal(set) var snapshotEpoch: Int32
     /// Updates since the last snapshot.
     package internal(set) var updateCount = 0
+    /// The number of packed ranges in those updates.
+    private var packedChangeCount = 0
     /// When the state was first written.
     var createdMs: Int64
     /// When the last snapshot was written.
@@ -43,27 +52,38 @@ package struct StoredShareState: Equatable, Sendable {
     }
 
     var stateEpoch: Int32 { merged.stateEpoch }
-    var startOffset: Int64? { merged.startOffset }
+    package var startOffset: Int64? { merged.startOffset }
     var completeCount: Int32? { merged.completeCount }
     var checkpoint: ByteSlice { merged.checkpoint }
-    /// An upper bound on the number of ranges.
-    var maxBatchCount: Int { merged.batches.count + 2 * recent.count }
+    var isPacked: Bool { merged.packed != nil }
+    /// An upper bound on the number of ranges; exact after `mergeRecent`.
+    var maxBatchCount: Int { merged.packed?.count ?? merged.batches.count + 2 * recent.count }
 
     /// Whether the next write should be a snapshot. Large states get them less often, because the cost grows with the
     /// number of ranges.
-    func needsSnapshot(after count: Int) -> Bool {
-        updateCount >= count && (merged.batches.count <= 500 || updateCount >= merged.batches.count)
+    func needsSnapshot(_ settings: ShareStateSettings) -> Bool {
+        if let count = merged.packed?.count {
+            // Return to Kafka's format as soon as the state fits easily.
+            return count <= settings.maxBatches / 2 || 32 * updateCount + 4 * packedChangeCount >= count
+        }
+        return updateCount >= settings.updatesPerSnapshot
+            && (merged.batches.count <= 500 || updateCount >= merged.batches.count)
     }
 
     // MARK: Records
 
-    init(_ value: ShareSnapshotValue) {
+    /// `parts` are the ranges of the snapshot parts that preceded `value`.
+    init(_ value: ShareSnapshotValue, parts: PackedRanges) {
         merged = ShareState(
             stateEpoch: value.stateEpoch, startOffset: value.startOffset.ifNotNegative,
             completeCount: value.deliveryCompleteCount.ifNotNegative,
             batches: ShareStateMerge.merged(
                 [], changes: value.stateBatches.compactMap { ShareStateBatch($0) }, from: nil))
         merged.checkpoint = ByteSlice(value.checkpoint.array)
+        if value.isPacked {
+            merged.packed = parts
+            merged.completeCount = value.packedCompleteCount.ifNotNegative
+        }
         leaderEpoch = value.leaderEpoch
         snapshotEpoch = value.snapshotEpoch
         createdMs = value.createTimestamp
@@ -72,52 +92,119 @@ package struct StoredShareState: Equatable, Sendable {
 
     mutating func apply(_ update: ShareUpdateValue) {
         if let start = update.startOffset.ifNotNegative { merged.startOffset = start }
-        merged.completeCount = update.deliveryCompleteCount.ifNotNegative
-        for fields in update.stateBatches { if let batch = ShareStateBatch(fields) { recent.append(batch) } }
-        if merged.batches.count <= ShareStateMerge.maxExactRanges || 4 * recent.count > merged.batches.count {
-            merged = state
-            recent = []
-        }
+        if update.isPacked { applyPackedRanges(of: update) } else { applyBatches(of: update) }
         // A copy, because the slice would keep a whole request or log chunk in memory.
         if update.checkpoint != merged.checkpoint { merged.checkpoint = ByteSlice(update.checkpoint.array) }
         leaderEpoch = max(leaderEpoch, update.leaderEpoch)
         updateCount += 1
     }
 
-    mutating func truncate(to end: Int64) {
+    private mutating func applyBatches(of update: ShareUpdateValue) {
+        merged.packed = nil
+        merged.completeCount = update.deliveryCompleteCount.ifNotNegative
+        for fields in update.stateBatches { if let batch = ShareStateBatch(fields) { recent.append(batch) } }
+        if merged.batches.count <= ShareStateMerge.maxExactRanges || 4 * recent.count > merged.batches.count {
+            mergeRecent()
+        }
+    }
+
+    private mutating func applyPackedRanges(of update: ShareUpdateValue) {
+        var changes = PackedRanges()
+        changes.append(page: update.packedRanges)
+        let start = startOffset ?? 0
+        merged.packed?.remove(below: start)
+        merged.packed?.merge(Array(changes.batches))
+        merged.completeCount = update.packedCompleteCount.ifNotNegative
+        packedChangeCount += changes.count
+    }
+
+    mutating func mergeRecent() {
         merged = state
         recent = []
+    }
+
+    mutating func truncate(to end: Int64) {
+        mergeRecent()
         merged.truncate(to: end)
     }
 
-    /// Builds the next snapshot record from the full state.
-    func nextSnapshot(at time: Timestamp) -> ShareSnapshotValue {
-        ShareSnapshotValue {
+    /// Keeps only the ranges that a coordinator without packed states would see.
+    mutating func discardPackedRanges(_ settings: ShareStateSettings) {
+        guard let packed = merged.packed.take() else { return }
+        merged.batches = StoredShareState.subset(of: packed, settings: settings)
+        merged.completeCount = nil
+    }
+
+    /// The first ranges, few enough to leave space for further writes, and the last one. A leader needs that to
+    /// notice that the state is ahead of its log.
+    private static func subset(of packed: PackedRanges, settings: ShareStateSettings) -> [ShareStateBatch] {
+        var subset = Array(packed.batches.prefix(min(1024, settings.maxBatches / 4)))
+        if let last = packed.last, last != subset.last { subset.append(last) }
+        return subset
+    }
+
+    /// Builds the next snapshot record from the full state, and the parts that must precede it.
+    func nextSnapshot(at time: Timestamp, settings: ShareStateSettings) -> (
+        parts: [ByteSlice], value: ShareSnapshotValue
+    ) {
+        let state = state
+        var value = ShareSnapshotValue {
             $0.snapshotEpoch = snapshotEpoch &+ 1
             $0.stateEpoch = stateEpoch
             $0.leaderEpoch = leaderEpoch
             $0.startOffset = startOffset ?? -1
-            $0.deliveryCompleteCount = completeCount ?? -1
             $0.checkpoint = checkpoint
             $0.createTimestamp = createdMs
             $0.writeTimestamp = time.milliseconds
-            $0.stateBatches = state.batches.map { ShareSnapshotValue.StateBatch($0) }
+        }
+        guard state.packed?.count ?? state.batches.count > settings.maxBatches else {
+            value.deliveryCompleteCount = completeCount ?? -1
+            value.stateBatches = state.allBatches.map { ShareSnapshotValue.StateBatch($0) }
+            return ([], value)
+        }
+        let packed = state.packed ?? PackedRanges(state.batches)
+        value.isPacked = true
+        value.packedCompleteCount = completeCount ?? -1
+        value.stateBatches = StoredShareState.subset(of: packed, settings: settings).map {
+            ShareSnapshotValue.StateBatch($0)
+        }
+        return (packed.pages(maxBytes: settings.maxRangeBytes), value)
+    }
+
+    /// Builds the record for a part of the next snapshot. To other coordinators, it is an empty update.
+    func snapshotPart(_ index: Int, ranges: ByteSlice) -> ShareUpdateValue {
+        ShareUpdateValue {
+            $0.checkpoint = checkpoint
+            $0.snapshotEpoch = snapshotEpoch
+            $0.leaderEpoch = leaderEpoch
+            $0.startOffset = startOffset ?? -1
+            $0.snapshotPart = Int32(clamping: index)
+            $0.packedRanges = ranges
         }
     }
 
-    /// Builds the update record for a change. It contains only the changed ranges.
-    func update(with change: ShareStateChange) -> ShareUpdateValue {
+    /// Builds the update records for a change. They contain only the changed ranges.
+    func updates(with change: ShareStateChange, settings: ShareStateSettings) -> [ShareUpdateValue] {
         let start = max(change.startOffset ?? -1, startOffset ?? -1)
         precondition(change.leaderEpoch >= leaderEpoch, "a write must not come from a fenced leader")
         let isStale = !change.checkpoint.isEmpty && change.revision < ShareCheckpoint.revision(of: checkpoint)
-        return ShareUpdateValue {
+        let batches = ShareStateMerge.merged([], changes: change.batches, from: start.ifNotNegative)
+        var update = ShareUpdateValue {
             $0.checkpoint = isStale ? checkpoint : change.checkpoint
             $0.snapshotEpoch = snapshotEpoch
             $0.leaderEpoch = max(leaderEpoch, change.leaderEpoch)
             $0.startOffset = start
-            $0.deliveryCompleteCount = mergedCompleteCount(with: change) ?? -1
-            $0.stateBatches = ShareStateMerge.merged([], changes: change.batches, from: start.ifNotNegative)
-                .map { ShareUpdateValue.StateBatch($0) }
+        }
+        guard isPacked else {
+            update.deliveryCompleteCount = mergedCompleteCount(with: change) ?? -1
+            update.stateBatches = batches.map { ShareUpdateValue.StateBatch($0) }
+            return [update]
+        }
+        update.isPacked = true
+        update.packedCompleteCount = mergedCompleteCount(with: change) ?? -1
+        return PackedRanges(batches).pages(maxBytes: settings.maxRangeBytes).map {
+            update.packedRanges = $0
+            return update
         }
     }
 

@@ -12,7 +12,7 @@ import CoordinatorKit
 
 extension SharePartition {
     /// A holder ID that no share session uses.
-    private static let cursorHolder: Int32 = -1
+    static let cursorHolder: Int32 = -1
 
     /// The offset of the first ready record. It may be at the log end.
     var firstReady: Int64 { runs.first(.deliverable)?.first ?? endOffset }
@@ -26,7 +26,7 @@ extension SharePartition {
     }
 
     /// Returns false if the record is not ready.
-    mutating func acquireForCursor(_ offset: Int64) -> Bool {
+    package mutating func acquireForCursor(_ offset: Int64) -> Bool {
         guard let count = deliveryCount(ofReady: offset) else { return false }
         var held = InFlightState()
         held.state = .acquired
@@ -48,7 +48,7 @@ extension SharePartition {
     }
 
     /// Requeues acquired records. If `wereSent` is false, the delivery count is rolled back.
-    mutating func release(held ranges: [ClosedRange<Int64>], wereSent: Bool) {
+    package mutating func release(held ranges: [ClosedRange<Int64>], wereSent: Bool) {
         changeHeld(ranges) { status in
             status.state = .available
             status.holder = 0
@@ -58,7 +58,7 @@ extension SharePartition {
     }
 
     /// Completes acquired records. With a `cause`, they are dead-lettered if the group has a dead-letter topic.
-    mutating func finish(held ranges: [ClosedRange<Int64>], cause: DeadLetterCause?) {
+    package mutating func finish(held ranges: [ClosedRange<Int64>], cause: DeadLetterCause?) {
         let settings = settings
         changeHeld(ranges) { status in
             if let cause, settings.hasDeadLetters { return settings.discard(&status, cause: cause) }

@@ -52,7 +52,7 @@ extension SharePartition {
     package mutating func release(_ holder: Int32, moment: Moment) -> Effects {
         var effects = Effects()
         let settings = settings
-        runs.changeAll(.acquired) { run in
+        runs.changeAll(.acquiredByMember) { run in
             guard run.status.holder == holder else { return }
             // End the lock of a record with a pending acknowledgement, in case that write fails.
             if run.status.isHeld {

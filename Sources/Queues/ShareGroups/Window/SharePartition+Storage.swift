@@ -5,6 +5,9 @@
 // to `stored`. A record with a pending acknowledgement (`acknowledgeType`) stays acquired until the write succeeds.
 // Complete, final and finished all mean acknowledged or archived.
 //
+// A write has a limited size. More changes are stored in a pass: a series of writes that moves through the window in
+// offset order. Members' acknowledgements never wait for the pass to reach them.
+//
 // A new share partition delivers nothing until its first write has stored the start offset (`hasStoredStart`).
 
 import Basics
@@ -26,23 +29,38 @@ package struct ShareWrite: Hashable, Sendable {
 }
 
 extension SharePartition {
+    /// Whether the last write left changes for the next one. Otherwise it ended a pass, which includes all changes from
+    /// before the pass began.
+    package var isWritePassIncomplete: Bool { writeResumeOffset != nil }
+
     /// Returns the next write, if one is needed and none is in flight. `finishWrite` must follow.
-    package mutating func beginWrite(_ moment: Moment) -> ShareWrite? {
+    package mutating func beginWrite(_ moment: Moment, maxRuns: Int = 32_768) -> ShareWrite? {
         guard needsWrite, !isWriting else { return nil }
-        needsWrite = false
         writeSettings = settings
         var write = ShareWrite(startOffset: startOffset, completeCount: 0, batches: [])
         var completeCount = counts.complete
         let settings = settings
-        while let run = runs.run(from: write.startOffset), settings.outcome(of: run.status).state.isFinal {
+        // Stored runs may lie between the changed ones.
+        for _ in 0..<4 * maxRuns {
+            guard let run = runs.run(from: write.startOffset), settings.outcome(of: run.status).state.isFinal else {
+                break
+            }
             write.startOffset = run.last + 1
             completeCount -= run.count
         }
-        runs.changeAll(.changed) { run in
+        func include(_ run: inout ShareRun) {
             let outcome = settings.outcome(of: run.status)
             if outcome.state.isFinal, !run.status.state.isFinal { completeCount += run.count }
             if run.first >= write.startOffset { write.add(run, outcome: outcome, moment: moment) }
             run.status.storage = .inWrite
+        }
+        let resumeOffset = writeResumeOffset
+        writeResumeOffset = runs.changeAll(.changed, from: resumeOffset ?? .min, limit: maxRuns, change: include)
+        // Another write follows a long pass, for the changes that were made behind it.
+        needsWrite = resumeOffset != nil || isWritePassIncomplete
+        if needsWrite {
+            runs.changeAll(.newlyAcknowledged, change: include)
+            write.batches.sort { $0.first < $1.first }
         }
         precondition(
             (startOffset...endOffset).contains(write.startOffset),
@@ -78,7 +96,7 @@ extension SharePartition {
                 }
                 if run.status.state.isFinal { run.status.finish() }
                 effects.isDeliverable = effects.isDeliverable || run.status.isDeliverable
-            } else if run.status.state == .acquired {
+            } else if run.status.state == .acquired, !run.status.isHeldByCursor {
                 if run.status.acknowledgeType == .accept { run.status.hasUnstoredAccept = true }
                 run.status.acknowledgeType = nil
                 run.status.notBefore = .none
@@ -89,6 +107,7 @@ extension SharePartition {
             }
         }
         needsWrite = hasMore
+        if !isStored { writeResumeOffset = nil }
         if isStored, !hasStoredStart {
             hasStoredStart = true
             effects.isDeliverable = true

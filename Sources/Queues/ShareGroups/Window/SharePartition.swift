@@ -44,6 +44,10 @@ package struct SharePartition: Sendable {
     package var isWriting: Bool { writeSettings != nil }
     /// The settings when the in-flight write began. They determine what it stores, even if they have changed since.
     var writeSettings: ShareSettings?
+    /// The offset at which the next write continues, if the last one could not include all changes.
+    var writeResumeOffset: Int64?
+    /// Whether every broker can store a packed state, so that `settings.maxUnfinished` does not limit the cursor.
+    package var allowsPackedState = false
     /// Keys and priorities of the records, if the group orders by them.
     var traits = ShareTraits()
     /// The offset up to which record expiry times (TTLs) have been read from the log. Later records are not deliverable
@@ -65,7 +69,7 @@ package struct SharePartition: Sendable {
         self.init(startOffset: startOffset, stateEpoch: stored.stateEpoch, settings: settings)
         needsWrite = false
         hasStoredStart = true
-        for batch in stored.batches where batch.last >= endOffset {
+        for batch in stored.allBatches where batch.last >= endOffset {
             let first = max(batch.first, endOffset)
             if first > endOffset { extend(through: first - 1) }
             var status = InFlightState()
@@ -113,11 +117,12 @@ package struct SharePartition: Sendable {
     /// How many new records may enter the window. `capacity` is the space left under the in-flight limit, which the
     /// last batch may exceed. `limit` is the space left in the stored state, which it may not.
     var headroom: (capacity: Int, limit: Int) {
-        let unfinished = counts.unfinished
+        // AMQP consumers have their own prefetch limits.
+        let unfinished = counts.unfinished - counts.heldByCursor
         // Records in retry backoff may be exempt from the in-flight limit.
         let occupied =
             settings.retry.exemptsDelayedRecords ? unfinished - min(counts.delayed, settings.maxDelayed) : unfinished
-        let limit = max(0, settings.maxUnfinished - unfinished)
+        let limit = max(0, settings.maxUnfinished - (allowsPackedState ? unfinished : counts.unfinished))
         return (min(limit, max(0, settings.maxInFlight - occupied)), limit)
     }
 
@@ -125,7 +130,9 @@ package struct SharePartition: Sendable {
 
     /// The time until the next retry, if records in backoff fill the whole window.
     package func delayUntilCapacity(at now: Instant) -> Duration? {
-        guard counts.delayed == counts.unfinished, capacity == 0, let next = nextDeadline else { return nil }
+        guard counts.delayed == counts.unfinished - counts.heldByCursor, capacity == 0, let next = nextDeadline else {
+            return nil
+        }
         return next - now
     }
 
@@ -175,7 +182,9 @@ package struct SharePartition: Sendable {
 
     /// The number of unacknowledged records of these holders.
     package func acquiredCount(by holders: [Int32]) -> Int {
-        runs.all(.acquired).reduce(0) { $1.status.isHeld && holders.contains($1.status.holder) ? $0 + $1.count : $0 }
+        runs.all(.acquiredByMember).reduce(0) {
+            $1.status.isHeld && holders.contains($1.status.holder) ? $0 + $1.count : $0
+        }
     }
 
     /// The state of the record at `offset`, as members see it; nil outside of the window.

@@ -63,6 +63,8 @@ struct InFlightState: Hashable, Sendable {
     var failureCount: Int16 { deliveryCount - min(exemptDeliveryCount, deliveryCount) }
     /// Whether the record is acquired and has no pending acknowledgement.
     var isHeld: Bool { state == .acquired && acknowledgeType == nil }
+    /// Whether the record is an unacked AMQP message.
+    var isHeldByCursor: Bool { state == .acquired && holder == SharePartition.cursorHolder }
 
     /// Archives the record. The delivery count is kept, because `ShareStateMerge` prefers the state with the higher
     /// count.
@@ -109,7 +111,7 @@ extension Instant {
 /// Summarizes several runs, so that a search can skip them.
 struct RunSummary: Sendable {
     struct Kinds: OptionSet, Sendable {
-        let rawValue: UInt8
+        let rawValue: UInt16
 
         static let unfinished = Kinds(rawValue: 1)
         /// Includes records in retry backoff.
@@ -120,6 +122,9 @@ struct RunSummary: Sendable {
         static let needsDeadLetter = Kinds(rawValue: 16)
         static let changed = Kinds(rawValue: 32)
         static let inWrite = Kinds(rawValue: 64)
+        static let acquiredByMember = Kinds(rawValue: 128)
+        /// Has a member's acknowledgement that no write includes yet.
+        static let newlyAcknowledged = Kinds(rawValue: 256)
     }
 
     var kinds: Kinds = []
@@ -135,6 +140,8 @@ struct RunSummary: Sendable {
             deadline = status.isDelayed ? min(status.notBefore, status.expiry) : status.expiry
         case .acquired:
             kinds = [.unfinished, .acquired]
+            if !status.isHeldByCursor { kinds.formUnion(.acquiredByMember) }
+            if !status.isHeld, status.storage == .changed { kinds.formUnion(.newlyAcknowledged) }
             if status.isHeld { deadline = status.lockDeadline }
         case .archiving: kinds = status.storage == .stored ? [.unfinished, .needsDeadLetter] : .unfinished
         case .acknowledged, .archived: break
@@ -153,6 +160,8 @@ struct RunSummary: Sendable {
 /// The number of in-flight records in each state.
 package struct ShareCounts: Hashable, Sendable {
     package var acquired = 0
+    /// The acquired records that are unacked AMQP messages.
+    package var heldByCursor = 0
     /// Never delivered, but in the window because their keys or expiries have been read.
     package var undelivered = 0
     /// Ready for redelivery.
@@ -172,7 +181,9 @@ package struct ShareCounts: Hashable, Sendable {
         switch status.state {
         case .available where status.isDelayed: delayed += count
         case .available: if status.deliveryCount == 0 { undelivered += count } else { available += count }
-        case .acquired: acquired += count
+        case .acquired:
+            acquired += count
+            if status.isHeldByCursor { heldByCursor += count }
         case .archiving: archiving += count
         case .acknowledged, .archived: complete += count
         }

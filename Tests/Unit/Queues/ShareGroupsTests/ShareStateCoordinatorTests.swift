@@ -88,19 +88,6 @@ import Testing
         #expect(snapshots.count == 6)
     }
 
-    @Test func `a write with too many ranges is rejected`() {
-        var settings = ShareStateSettings()
-        settings.maxRecordBytes = 1024 + 32 * 3
-        var harness = initialized(at: 0, settings)
-        #expect(harness.write([.init(0...0, .available), .init(2...2, .available)]) == .done)
-        #expect(harness.write([.init(4...4, .available), .init(6...6, .available)])?.code == .recordListTooLarge)
-        #expect(harness.write([.init(4...4, .available)]) == .done)
-        // These ranges replace existing ones, so the state does not grow.
-        #expect(
-            harness.write([.init(0...0, .available, 2), .init(2...2, .available, 2), .init(4...4, .available, 2)])
-                == .done)
-    }
-
     @Test func `deleted state stays deleted after a failover`() {
         var harness = initialized()
         #expect(harness.delete() == .done)
@@ -188,6 +175,7 @@ import Testing
             #expect(states.write(write.batches, start: write.startOffset, completeCount: write.completeCount) == .done)
             _ = members.window.finishWrite(isStored: true, moment: members.moment)
         }
+        #expect(states.states[Harness.key]?.state.packed == nil)
         #expect(members.window.counts.delayed == settings.maxUnfinished)
     }
 }
