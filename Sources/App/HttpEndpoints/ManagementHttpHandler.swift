@@ -101,7 +101,8 @@ enum ManagementHttpHandler {
 
     private static var unauthorizedResponse: HttpResponse {
         var httpResponse = response(ManagementError.unauthorized("Not_Authorized").response)
-        httpResponse.headers.append(("WWW-Authenticate", "Basic realm=\"Martlet\""))
+        // Some clients, such as the Nagios plugins, send their password only for this realm.
+        httpResponse.headers.append(("WWW-Authenticate", "Basic realm=\"RabbitMQ Management\""))
         return httpResponse
     }
 
@@ -111,6 +112,6 @@ enum ManagementHttpHandler {
         ]
         return HttpResponse(
             status: result.status, headers: headers + (result.location.map { [("Location", $0)] } ?? []),
-            body: ByteSlice(result.body))
+            chunks: result.chunks, reservation: result.memory)
     }
 }

@@ -14,11 +14,11 @@ package final class HttpExchange {
     // call.
     private var handle: OpaquePointer?
     /// Called once, when the response is sent.
-    private let onResponse: (HttpExchange) -> Void
+    private let onResponse: (HttpExchange, HttpResponse) -> Void
     /// The fallback response that `respondIfDue` sends at its deadline.
     private var timeoutResponse: (at: Instant, response: () -> HttpResponse)?
 
-    init(_ handle: OpaquePointer, server: HttpServer, onResponse: @escaping (HttpExchange) -> Void) {
+    init(_ handle: OpaquePointer, server: HttpServer, onResponse: @escaping (HttpExchange, HttpResponse) -> Void) {
         unsafe self.handle = handle
         self.server = server
         self.onResponse = onResponse
@@ -30,19 +30,18 @@ package final class HttpExchange {
         server.assertInside()
         guard let handle = unsafe handle else { return }
         unsafe self.handle = nil
-        onResponse(self)
+        onResponse(self, response)
         let headers = unsafe evhttp_request_get_output_headers(handle)
         // Allow one request per connection, so that connection limits also bound requests.
         var responseHeaders = response.headers + [("Connection", "close")]
         // For 304, Content-Length would have to be that of the client's cached page (RFC 9110, 8.6).
         if response.status != 304, response.status != 204 {
-            responseHeaders.append(("Content-Length", "\(response.body.count)"))
+            responseHeaders.append(("Content-Length", "\(response.bodyByteCount)"))
         }
         for (name, value) in responseHeaders { unsafe evhttp_add_header(headers, name, value) }
         if request.method != .head {
-            // Safety: the bytes outlive the call, which copies them.
-            unsafe response.body.withUnsafeBytes { bytes in
-                _ = unsafe evbuffer_add(evhttp_request_get_output_buffer(handle), bytes.baseAddress, bytes.count)
+            for chunk in response.chunks where !chunk.isEmpty {
+                unsafe UnsentChunk(chunk, of: response).add(to: evhttp_request_get_output_buffer(handle))
             }
         }
         unsafe evhttp_send_reply(handle, Int32(clamping: response.status), nil, nil)
@@ -56,6 +55,30 @@ package final class HttpExchange {
 
     func respondIfDue(at now: Instant) {
         if let timeoutResponse, now >= timeoutResponse.at { respond(timeoutResponse.response()) }
+    }
+}
+
+/// Keeps part of a response alive while libevent sends it without a copy.
+private final class UnsentChunk {
+    private let bytes: ByteSlice
+    private let reservation: AnyObject?
+
+    init(_ bytes: ByteSlice, of response: HttpResponse) {
+        self.bytes = bytes
+        reservation = response.reservation
+    }
+
+    func add(to buffer: OpaquePointer?) {
+        // Safety: a slice's memory never moves, and the retained chunk keeps it alive until libevent calls back.
+        let retained = unsafe Unmanaged.passRetained(self)
+        let result = unsafe bytes.withUnsafeBytes { bytes in
+            unsafe evbuffer_add_reference(
+                buffer, bytes.baseAddress, bytes.count,
+                { _, _, chunk in
+                    if let chunk = unsafe chunk { unsafe Unmanaged<UnsentChunk>.fromOpaque(chunk).release() }
+                }, retained.toOpaque())
+        }
+        if result != 0 { unsafe retained.release() }
     }
 }
 
@@ -80,9 +103,9 @@ extension HttpRequest {
         }
         let buffer = unsafe evhttp_request_get_input_buffer(handle)
         let count = unsafe evbuffer_get_length(buffer)
-        let body =
-            count == 0
-            ? .empty : unsafe ByteSlice(UnsafeBufferPointer(start: evbuffer_pullup(buffer, -1), count: count))
+        let memory = Memory(capacity: count)
+        unsafe memory.withMutableBytes(in: 0..<count) { _ = unsafe evbuffer_remove(buffer, $0.baseAddress, count) }
+        let body = ByteSlice(memory, offset: 0, count: count)
         var peer: UnsafeMutablePointer<CChar>?
         var port: UInt16 = 0
         unsafe evhttp_connection_get_peer(evhttp_request_get_connection(handle), &peer, &port)

@@ -5,6 +5,9 @@
 // bufferevent and enforces both itself. While connections exist, `sweep` runs 10 times per second to release closed
 // connections and close expired ones. At the connection limit, slow clients are evicted so that health checks always
 // get through.
+//
+// evhttp also buffers every body before the handler can authenticate it, so the loop pauses large uploads while too many
+// bytes are buffered.
 
 import Basics
 import CEvent
@@ -25,6 +28,12 @@ final class HttpLoop {
         /// response is being prepared.
         var waitingSince: Instant?
         var hasRequest = false
+        /// The bytes received for a request that has no response yet.
+        var bufferedBytes = 0
+        /// Whether the upload waits for other requests to finish.
+        var isPaused = false
+        /// Whether evhttp has rejected the request, and the rest of it is being discarded.
+        var isDiscarding = false
     }
 
     private static let sweepInterval = timeval(tv_sec: 0, tv_usec: 100_000)
@@ -33,6 +42,12 @@ final class HttpLoop {
     private static let requestGrace: Duration = .milliseconds(20)
     /// How long a client may take to read its response before it can be evicted.
     private static let responseGrace: Duration = .seconds(1)
+
+    /// Requests up to this size are never paused.
+    private static let smallRequestBytes = 64 << 10
+    /// The base timeout for reading a response. One second is added per `minBytesPerSecond` bytes of its length.
+    private static let baseSendTimeout: Duration = .seconds(60)
+    private static let minBytesPerSecond = 256 << 10
 
     private let limits: HttpLimits
     private let mailbox: Mailbox
@@ -123,6 +138,13 @@ final class HttpLoop {
         // nothing. At other times it needs the buffer to hold a whole body.
         unsafe bufferevent_setwatermark(
             bufferEvent, Int16(clamping: EV_READ), 0, limits.maxHeaderBytes + limits.maxBodyBytes)
+        // Safety: bytes arrive only within `run`, while `self` is alive.
+        unsafe evbuffer_add_cb(
+            bufferevent_get_input(bufferEvent),
+            { buffer, change, context in
+                guard let count = unsafe change?.pointee.n_added, count > 0 else { return }
+                unsafe HttpLoop.fromContext(context).countReceived(count, in: buffer)
+            }, Unmanaged.passUnretained(self).toOpaque())
         let now = clock.now
         unsafe connections.append(
             Connection(bufferEvent: bufferEvent, deadline: now + limits.requestTimeout, waitingSince: now))
@@ -162,6 +184,7 @@ final class HttpLoop {
     private func sweep() {
         let now = clock.now
         removeClosedConnections()
+        resumeUploads(at: now)
         for index in connections.indices where now > connections[index].deadline {
             connections[index].shutDown()
             connections[index].deadline = .distantFuture
@@ -175,9 +198,10 @@ final class HttpLoop {
     }
 
     private func removeClosedConnections() {
-        let closed = connections.filter { $0.isClosed }
+        for index in connections.indices where connections[index].wasRejected { connections[index].startDiscarding() }
+        let closed = connections.filter { $0.isFinished }
         guard !closed.isEmpty else { return }
-        connections.removeAll { $0.isClosed }
+        connections.removeAll { $0.isFinished }
         for connection in closed { unsafe bufferevent_decref(connection.bufferEvent) }
     }
 
@@ -192,6 +216,40 @@ final class HttpLoop {
             { _, _, listener in unsafe evconnlistener_enable(OpaquePointer(listener)) }, context, &interval)
     }
 
+    // MARK: Uploads
+
+    private func countReceived(_ count: Int, in buffer: OpaquePointer?) {
+        guard let index = connections.firstIndex(where: { unsafe bufferevent_get_input($0.bufferEvent) == buffer }),
+            !connections[index].hasRequest, !connections[index].isDiscarding
+        else { return }
+        connections[index].bufferedBytes += count
+        guard !mayUpload(index) else { return }
+        connections[index].isPaused = true
+        unsafe bufferevent_disable(connections[index].bufferEvent, Int16(clamping: EV_READ))
+    }
+
+    /// At the limit, only the most advanced upload continues, so that partial uploads cannot block each other. It too
+    /// stops if complete requests alone reach the limit.
+    private func mayUpload(_ index: Int) -> Bool {
+        let limit = 2 * limits.maxBodyBytes
+        guard connections[index].bufferedBytes > HttpLoop.smallRequestBytes,
+            connections.reduce(0, { $0 + $1.bufferedBytes }) >= limit
+        else { return true }
+        let uploads = connections.indices.filter { !connections[$0].hasRequest }
+        return index == uploads.max { connections[$0].bufferedBytes < connections[$1].bufferedBytes }
+            && connections.reduce(0) { $0 + ($1.hasRequest ? $1.bufferedBytes : 0) } < limit
+    }
+
+    private func resumeUploads(at now: Instant) {
+        for index in connections.indices where connections[index].isPaused {
+            // Restart the timeout, because the pause is not the client's fault.
+            connections[index].deadline = now + limits.requestTimeout
+            guard mayUpload(index) else { continue }
+            connections[index].isPaused = false
+            unsafe bufferevent_enable(connections[index].bufferEvent, Int16(clamping: EV_READ))
+        }
+    }
+
     // MARK: Requests
 
     private func received(_ handle: OpaquePointer?) {
@@ -199,12 +257,19 @@ final class HttpLoop {
         let bufferEvent = unsafe evhttp_connection_get_bufferevent(evhttp_request_get_connection(handle))
         if let index = unsafe index(fromContext: bufferEvent) {
             connections[index].hasRequest = true
+            connections[index].isPaused = false
             connections[index].waitingSince = nil
             connections[index].deadline = clock.now + limits.responseTimeout
         }
+        unsafe bufferevent_setwatermark(bufferEvent, Int16(clamping: EV_READ), 0, limits.maxHeaderBytes)
         let exchange = unsafe HttpExchange(handle, server: server) { [unowned self] in
             exchanges[ObjectIdentifier($0)] = nil
-            if let index = unsafe index(fromContext: bufferEvent) { connections[index].waitingSince = clock.now }
+            guard let index = unsafe index(fromContext: bufferEvent) else { return }
+            let now = clock.now
+            let timeout = HttpLoop.baseSendTimeout + .seconds($1.bodyByteCount / HttpLoop.minBytesPerSecond)
+            connections[index].waitingSince = now
+            connections[index].deadline = min(connections[index].deadline, now + timeout)
+            connections[index].bufferedBytes = 0
         }
         exchanges[ObjectIdentifier(exchange)] = exchange
         handler(exchange)
@@ -221,6 +286,27 @@ extension HttpLoop.Connection {
         var argument: UnsafeMutableRawPointer?
         unsafe bufferevent_getcb(bufferEvent, nil, nil, nil, &argument)
         return unsafe argument == nil
+    }
+
+    /// Whether evhttp closed the connection in the middle of a request, as it does after status 413.
+    fileprivate var wasRejected: Bool { !hasRequest && bufferedBytes > 0 && isClosed }
+
+    /// Whether the socket can be released. libevent disables reading at the end of the stream.
+    fileprivate var isFinished: Bool {
+        guard isDiscarding else { return isClosed }
+        return unsafe bufferevent_get_enabled(bufferEvent) & Int16(clamping: EV_READ) == 0
+    }
+
+    /// Discards input until the client closes or the deadline passes. Closing a socket with unread input resets the
+    /// connection, and a client that is still sending would never see the error response.
+    fileprivate mutating func startDiscarding() {
+        isDiscarding = true
+        isPaused = false
+        bufferedBytes = 0
+        unsafe evbuffer_drain(bufferevent_get_input(bufferEvent), .max)
+        unsafe bufferevent_setcb(
+            bufferEvent, { event, _ in unsafe evbuffer_drain(bufferevent_get_input(event), .max) }, nil, nil, nil)
+        unsafe bufferevent_enable(bufferEvent, Int16(clamping: EV_READ))
     }
 
     /// The lowest-ranked connection is evicted first.

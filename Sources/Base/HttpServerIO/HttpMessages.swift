@@ -51,13 +51,25 @@ package struct HttpRequest: Sendable {
 package struct HttpResponse: Sendable {
     package var status: Int
     package var headers: [(name: String, value: String)]
-    package var body: ByteSlice
+    let chunks: [ByteSlice]
+    /// Accounts for the body's memory. It is retained until the body has been sent or the connection has closed.
+    let reservation: (any AnyObject & Sendable)?
 
-    package init(status: Int, headers: [(name: String, value: String)] = [], body: ByteSlice) {
+    package init(
+        status: Int, headers: [(name: String, value: String)], chunks: [ByteSlice],
+        reservation: (any AnyObject & Sendable)?
+    ) {
         self.status = status
         self.headers = headers
-        self.body = body
+        self.chunks = chunks
+        self.reservation = reservation
     }
+
+    package init(status: Int, headers: [(name: String, value: String)] = [], body: ByteSlice) {
+        self.init(status: status, headers: headers, chunks: [body], reservation: nil)
+    }
+
+    var bodyByteCount: Int { chunks.reduce(0) { $0 + $1.count } }
 
     /// A plain-text response.
     package init(status: Int, text: String, headers: [(name: String, value: String)] = []) {

@@ -49,6 +49,7 @@ final class AmqpEngine {
     private(set) lazy var peerTransport = PeerTransport(self)
     private(set) lazy var leaders = QueueLeaders(self)
     private(set) lazy var clusterQueries = ClusterQueries(self)
+    private(set) lazy var management = ManagementScheduler(self)
     private(set) lazy var delayed = DelayedMessages(self)
     /// For temporary queues and open transactions.
     let messageMemory: MemoryLimit
@@ -70,8 +71,6 @@ final class AmqpEngine {
     var routingSteps = 0
     /// The largest message body that clients may publish now. Stored messages may be larger.
     private(set) var maxMessageBytes = MessageSizeLimits.defaultBodyBytes
-    /// Management API requests in progress.
-    var activeApiCallCount = 0
     private(set) var meters: [AmqpSample.Event: Meter] = [:]
     /// Holds only the histogram of message body sizes.
     private(set) var sizes = AmqpSample()
@@ -296,6 +295,7 @@ final class AmqpEngine {
         for client in allClients { client.end() }
         writer.close()
         clusterQueries.close()
+        management.close()
         linger.flush()
         handles = [:]
         dueHandles = []

@@ -23,9 +23,15 @@ enum AmqpManagement {
     static func query(_ names: [String], call: Call, completion: @escaping ([DiagnosticQueries.Result]) -> Void) {
         // Serve only the first resource, to bound the work per request.
         guard let name = names.first, name.hasPrefix("GET ") else { return completion([]) }
-        serve(name, body: "", mayChange: call.access?.mayManageAmqp(isListing: true) ?? true, call: call) {
-            let entries = DiagnosticRpc.entries(of: $0)
-            completion([DiagnosticRpc.amqp.result(name: name, entries: entries)])
+        let mayChange = call.access?.mayManageAmqp(isListing: true) ?? true
+        serve(name, body: "", mayChange: mayChange, call: call) { chunks in
+            // Clients sort the entries by name, so they are numbered across all chunks.
+            let entries = chunks.flatMap { DiagnosticRpc.entries(of: $0.string) }.enumerated().map {
+                (name: "\(1_000_000 + $0)", value: $1.value)
+            }
+            return DiagnosticRpc.amqp.result(name: name, entries: entries)
+        } completion: {
+            completion([$0])
         }
     }
 
@@ -40,32 +46,45 @@ enum AmqpManagement {
             call.respond(request.errorResponse(.clusterAuthorizationFailed))
             return true
         }
-        serve(command.name, body: command.body, mayChange: true, call: call) {
-            call.respond(DiagnosticRpc.amqp.commandResponse(body: $0))
+        serve(command.name, body: command.body, mayChange: true, call: call) { chunks in
+            IncrementalAlterConfigsResponse {
+                $0.responses = chunks.flatMap { DiagnosticRpc.amqp.commandResponse(body: $0.string).responses }
+            }
+        } completion: {
+            call.respond($0)
         }
         return true
     }
 
-    private static func serve(
-        _ requestLine: String, body: String, mayChange: Bool, call: Call, completion: @escaping (String) -> Void
+    /// `encode` runs off the event loops if the response is large.
+    private static func serve<Response: Sendable>(
+        _ requestLine: String, body: String, mayChange: Bool, call: Call,
+        encode: @escaping @Sendable ([ByteSlice]) -> Response, completion: @escaping (Response) -> Void
     ) {
         guard call.shard.node.configuration.isBroker else {
-            return completion(text(ManagementError.unavailable("this node is not a broker").response))
+            return completion(encode(chunks(ManagementError.unavailable("this node is not a broker").response)))
         }
         let method = String(requestLine.prefix { $0 != " " })
         let request = ManagementRequest(
             method: method, target: String(requestLine.dropFirst(method.count + 1)), body: ByteSlice(Array(body.utf8)))
-        let confinedCompletion = Confined(completion, to: call.loop)
+        let confinedCompletion = Confined(
+            { (response: Response, memory: ManagementMemory?) in
+                call.responseMemory = memory
+                completion(response)
+            }, to: call.loop)
         AmqpServer(call.shard.replicas, queues: call.shard.server.queueGroups).manage(
             request, by: ApiUser(canModify: mayChange)
         ) {
             response in
-            let text = text(response)
-            confinedCompletion.confinement.post { confinedCompletion.value(text) }
+            let encoded = encode(chunks(response))
+            confinedCompletion.confinement.post { [memory = response.memory] in
+                confinedCompletion.value(encoded, memory)
+            }
         }
     }
 
-    private static func text(_ response: ManagementResponse) -> String {
-        "\(response.status) " + String(decoding: response.body, as: UTF8.self)
+    private static func chunks(_ response: ManagementResponse) -> [ByteSlice] {
+        let first = Array("\(response.status) ".utf8) + (response.chunks.first?.array ?? [])
+        return [ByteSlice(first)] + response.chunks.dropFirst()
     }
 }

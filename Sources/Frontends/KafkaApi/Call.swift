@@ -79,6 +79,8 @@ package final class Call: Caller {
     private var completedAt: Instant?
     /// A `ResponseFilter` that adds authorization errors to the response of a partly authorized request.
     var responseFilter: AnyObject?
+    /// A memory reservation for the response. The session keeps the call, and thus this, until the response is sent.
+    package var responseMemory: AnyObject?
     /// Set if authorization failed for a request that has no response (acks=0), so only a disconnect can signal the
     /// error.
     var closesWithoutResponse = false

@@ -74,7 +74,19 @@ package struct AmqpSample: Hashable, Sendable {
             ($1.ready + $1.unacknowledged, $0.vhost, $0.name) < ($0.ready + $0.unacknowledged, $1.vhost, $1.name)
         }
         let others = sorted.dropFirst(AmqpSample.maxLabeledQueues)
-        return sorted.prefix(AmqpSample.maxLabeledQueues).map { LabeledValue($0.vhost, $0.name, value: value($0)) }
+        // Names that are not valid UTF-8 can print alike. They share a series, because a duplicate is an error.
+        var series: [(queue: Queue, sum: Int)] = []
+        var positions: [[[UInt8]]: Int] = [:]
+        for queue in sorted.prefix(AmqpSample.maxLabeledQueues) {
+            let labels = [Array(queue.vhost.utf8), Array(queue.name.utf8)]
+            if let position = positions[labels] {
+                series[position].sum += value(queue)
+            } else {
+                positions[labels] = series.count
+                series.append((queue, value(queue)))
+            }
+        }
+        return series.map { LabeledValue($0.queue.vhost, $0.queue.name, value: $0.sum) }
             + (others.isEmpty ? [] : [LabeledValue("", "", value: others.reduce(0) { $0 + value($1) })])
     }
 }

@@ -49,12 +49,16 @@ def test_management_api_on_any_broker_covers_the_whole_cluster(cluster):
     found = second.api("GET", "queues/%2f/managed")
     assert (found["messages_ready"], found["messages_unacknowledged"], found["leader"]) == (1, 1, f"martlet@{leader.number}")
     assert [node["running"] for node in second.api("GET", "nodes")] == [True] * 3
+    assert second.api("GET", "queues?name=managed&columns=messages") == [{"messages": 2}]
+    second.api("GET", "health/checks/node-is-quorum-critical")
     [consumer] = found["consumer_details"]
     second.api("DELETE", "connections/" + urllib.parse.quote(consumer["channel_details"]["connection_name"], safe=""), expect=204)
     until(lambda: second.api.length("managed") == (2, 0))
     leader.kill()
     until(lambda: second.api.length("managed") == (2, 0))
     assert [node["name"] for node in second.api("GET", "nodes") if not node["running"]] == [f"martlet@{leader.number}"]
+    critical = second.api("GET", "health/checks/node-is-quorum-critical", expect=503)
+    assert "managed" in [queue["name"] for queue in critical["queues"]]
 
 
 def kill(node):

@@ -291,7 +291,7 @@ def test_definitions_round_trip_through_import_and_export(amqp, api):
     assert {row["action"] for row in api("POST", "definitions?plan=true", saved)} == {"keep"}
     one = api("GET", "definitions/shop")
     api("DELETE", "vhosts/shop", expect=204)
-    assert api("GET", "queues") == api("GET", "permissions") == api("GET", "policies") == []
+    assert api("GET", "queues") == api("GET", "definitions")["permissions"] == api("GET", "policies") == []
     api("POST", "definitions", saved, expect=204)
     assert api("GET", "definitions") == saved
     api("POST", "definitions/other", one, expect=204)

@@ -100,12 +100,12 @@ final class AmqpConnectionState {
     let virtualHost: VirtualHost
     var exclusiveQueues: [Uuid] = []
     private let onOutput: (ClientOutput) -> Void
-    private var channels: [UInt16: AmqpChannel] = [:]
+    private(set) var channels: [UInt16: AmqpChannel] = [:]
     /// Commands that wait for memory, or for the client to read. The session bounds their bytes.
     private var backlog: ArraySlice<Command> = []
     private var output: ClientOutput?
     /// Channels with confirms to send.
-    private var channelsWithConfirms: [AmqpChannel] = []
+    private(set) var channelsWithConfirms: [AmqpChannel] = []
     /// Bytes for the client that the session has not reported as sent.
     private var unsentBytes = 0
     /// Bytes of deliveries that channels hold back because their global prefetch limit is reached.

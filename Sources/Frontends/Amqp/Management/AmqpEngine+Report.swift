@@ -10,8 +10,8 @@ import Monitoring
 import ReplicaManagement
 
 extension AmqpEngine {
-    /// Silently truncates a list of connections, channels or consumers at about 10,000 entries, because deliveries
-    /// queue behind it on the peer link.
+    /// Silently truncates an older broker's list of connections, channels or consumers at about 10,000 entries,
+    /// because deliveries queue behind it on the peer link.
     private static let maxListBytes = 32 << 20
 
     /// The metric names in `message_stats` and `churn_rates`, with the events that they count.
@@ -39,9 +39,11 @@ extension AmqpEngine {
             let queues =
                 filter.isTrue
                 ? Array(table.queues.values)
-                : [filter.string.flatMap { Uuid($0) }.flatMap { table.queues[$0] }].compactMap(\.self)
+                : ([filter] + filter.items).compactMap { $0.string.flatMap { Uuid($0) }.flatMap { table.queues[$0] } }
             report["queues"] = .list(queues.compactMap(statistics))
         }
+        if let request = query["client_index"]?.table { report["client_index"] = .table(clientIndex(request)) }
+        if let request = query["client_rows"]?.table { report["client_rows"] = .array(clientRows(request)) }
         if let filter = query["connections"]?.table {
             report["connections"] = AmqpEngine.list(connections(like: filter), report: \.report)
         }
@@ -72,10 +74,7 @@ extension AmqpEngine {
     }
 
     private func connections(like filter: FieldTable) -> [AmqpConnectionState] {
-        connections.filter { client in
-            (filter["user"].map { $0.shortString == client.parameters.user } ?? true)
-                && (filter["name"].map { $0 == client.name } ?? true)
-        }
+        connections.filter { $0.matches(filter) }
     }
 
     private static func list<Item>(_ items: [Item], report: (Item) -> FieldTable) -> FieldValue {
@@ -93,10 +92,7 @@ extension AmqpEngine {
         guard let length = leaders.length(of: queue) else { return nil }
         let traffic = queue.recordedTraffic ?? QueueTraffic()
         let now = loop.now
-        let stats = [
-            traffic.published.fields("publish", at: now), traffic.delivered.fields("deliver_get", at: now),
-            traffic.redelivered.fields("redeliver", at: now), traffic.acknowledged.fields("ack", at: now),
-        ].reduce([:], +)
+        let stats = traffic.messageStats(at: now)
         let growth = ((stats.rate("publish") - traffic.finished.fields("", at: now).rate("")) * 10).rounded() / 10
         var table: FieldTable = [
             "id": .text("\(queue.id)"), "consumers": .long(length.consumers), "message_stats": .table(stats),
@@ -173,6 +169,12 @@ extension AmqpEngine {
 extension AmqpConnectionState {
     var name: FieldValue { .text(parameters.origin.map { "\($0.peer) -> \($0.local)" } ?? "") }
 
+    /// Whether the connection has the filter's `user` and `name`, both of which are optional.
+    func matches(_ filter: FieldTable) -> Bool {
+        (filter["user"].map { $0.shortString == parameters.user } ?? true)
+            && (filter["name"].map { $0 == name } ?? true)
+    }
+
     fileprivate var peerFields: FieldTable {
         [
             "peer_host": .text(parameters.origin?.peer.host ?? ""),
@@ -187,7 +189,7 @@ extension AmqpConnectionState {
         ]
     }
 
-    fileprivate var report: FieldTable {
+    var report: FieldTable {
         guard let origin = parameters.origin else { return [:] }
         let common = ownerFields + peerFields + origin.traffic.fields(at: engine.loop.now)
         return common + [
@@ -205,7 +207,7 @@ extension AmqpConnectionState {
 extension AmqpChannel {
     fileprivate var name: FieldValue { .text("\(client.name.string ?? "") (\(number))") }
 
-    fileprivate var report: FieldTable {
+    var report: FieldTable {
         client.ownerFields + [
             "name": name, "number": .long(Int(number)), "state": .text(client.isBlocked ? "flow" : "running"),
             "connection_details": .table(["name": client.name] + client.peerFields),
@@ -223,7 +225,7 @@ extension AmqpChannel {
 }
 
 extension Consumer {
-    fileprivate var report: FieldTable {
+    var report: FieldTable {
         let client = channel.client
         let queue = handle.queue
         let details: FieldTable = [
@@ -234,7 +236,8 @@ extension Consumer {
             "ack_required": .bool(needsAcknowledgements),
             "exclusive": .bool(options.isExclusive), "prefetch_count": .long(options.prefetch),
             "arguments": .table(arguments),
-            "consumer_timeout": .long(channel.engine.node.configuration[BrokerKeys.amqpConsumerTimeoutMs]),
+            "consumer_timeout": .long(
+                queue.settings.consumerTimeout ?? channel.engine.node.configuration[BrokerKeys.amqpConsumerTimeoutMs]),
             "queue": .table(["name": .text(queue.name), "vhost": .text(queue.declaration.host)]),
             "channel_details": .table(details + client.peerFields + client.ownerFields.without("vhost")),
         ]

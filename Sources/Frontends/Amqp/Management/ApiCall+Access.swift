@@ -13,6 +13,9 @@ import ReplicaManagement
 extension ApiCall {
     /// Definitions, and queues, removed per change when deleting a virtual host.
     private static let removalBatchSize = 500
+    private static let fullPermissions: FieldTable = [
+        "configure": .text(".*"), "write": .text(".*"), "read": .text(".*"),
+    ]
 
     // MARK: Virtual hosts
 
@@ -27,13 +30,21 @@ extension ApiCall {
 
     func listVirtualHosts() throws {
         let hosts = try virtualHosts()
-        queryBrokers(["queues": .bool(true)]) { [self] reports in
-            let statistics = ApiCall.statistics(in: reports)
-            let rows = hosts.map { vhost in
-                object(ofHost: vhost.name) + ["tracing": .bool(false)]
-                    + .sum(ApiCall.lengthMetrics, of: vhost.queues.values.compactMap { statistics[$0.id] })
+        let reader = QueueStatisticsReader(self)
+        let source = RowSource(count: hosts.count) {
+            RowKey(name: hosts[$0].name)
+        } rows: { [self] positions, completion in
+            reader.totals(of: positions.map { Array(hosts[$0].queues.values) }) { [self] totals in
+                try completion(
+                    zip(positions, totals).map { position, total -> FieldTable in
+                        let state: FieldTable = ["tracing": .bool(false), "message_stats": .table(total.messageStats)]
+                        return object(ofHost: hosts[position].name) + state + total.lengths
+                    })
             }
-            if pathParameters.isEmpty { respond(rows: rows) } else { respond(rows[0]) }
+        }
+        reserve(totalsBytes + hosts.count * 2 * ApiCall.bytesPerStoredRow) { [self] in
+            guard !pathParameters.isEmpty else { return try ListResponse(self).send(source) }
+            try source.rows([0]) { self.respond($0[0] ?? [:]) }
         }
     }
 
@@ -47,8 +58,9 @@ extension ApiCall {
         change.set(
             DefinitionKey(.host, host: pathParameters[0]).text, value: try StoredObject.value(.host, of: body).text)
         if isNew, !caller.isTrusted {
-            let permissions: FieldTable = ["configure": .text(".*"), "write": .text(".*"), "read": .text(".*")]
-            change.set(DefinitionKey(.rights, host: pathParameters[0], name: caller.name).text, value: permissions.text)
+            change.set(
+                DefinitionKey(.rights, host: pathParameters[0], name: caller.name).text,
+                value: ApiCall.fullPermissions.text)
         }
         commit(change, isNew: isNew)
     }
@@ -170,31 +182,81 @@ extension ApiCall {
         commit(change)
     }
 
+    /// Deletes the users in the body's list, as `deleteUser` does. Skips unknown users and the default user.
+    func deleteUsers() throws {
+        guard case .array(let values) = body["users"], values.allSatisfy({ $0.shortString != nil }) else {
+            throw ManagementError.badRequest("'users' must be an array of user names")
+        }
+        let names = Set(values.compactMap(\.shortString))
+        // Permissions come first, so that a failure leaves none behind for a later user of the same name.
+        let keys = [.rights, .topicRights, .user].flatMap(engine.table.keys).filter {
+            names.contains($0.name) && !accounts.isDefault($0.name)
+        }
+        forEachBatch(of: keys.indices, size: ApiCall.removalBatchSize) { [self] batch, next in
+            var change = DefinitionChange()
+            for key in keys[batch] { change.remove(key.text) }
+            engine.writer.commit(change) { error in self.attempt { if let error { throw error } else { next() } } }
+        } completion: {
+            self.respond(isNew: false)
+        }
+    }
+
     // MARK: Permissions and policies
 
+    /// The stored keys and, for permissions, those that trusted users have implicitly.
+    private func effectiveKeys(_ kind: DefinitionKey.Kind) -> [DefinitionKey] {
+        guard kind == .rights else { return engine.table.keys(kind) }
+        let users = accounts.externalUsers.union(engine.table.keys(.user).map(\.name)).filter {
+            accounts.isTrusted($0) && !accounts.isDisabled($0)
+        }
+        let implicit = hostNames.flatMap { host in users.map { DefinitionKey(.rights, host: host, name: $0) } }
+        return engine.table.keys(kind) + implicit.filter { engine.table.object($0) == nil }
+    }
+
+    private func effectiveObject(_ key: DefinitionKey) -> FieldTable? {
+        if let stored = engine.table.object(key) { return stored }
+        return key.kind == .rights && accounts.isTrusted(key.name)
+            ? key.fields.map { $0 + ApiCall.fullPermissions } : nil
+    }
+
+    private func respond(keys: [DefinitionKey]) {
+        reserve(keys.count * ApiCall.bytesPerStoredRow) { [self] in
+            try ListResponse(self).send(RowSource(keys, key: { RowKey(of: $0.fields ?? [:]) }, row: effectiveObject))
+        }
+    }
+
     func list(_ kind: DefinitionKey.Kind, ofUser user: ShortString) {
-        respond(rows: engine.table.objects(kind).filter { $0["user"]?.shortString == user })
+        respond(keys: effectiveKeys(kind).filter { $0.name == user })
     }
 
     /// The keys whose leading components match the path parameters.
-    private func keys(_ kind: DefinitionKey.Kind) throws -> [DefinitionKey] {
+    private func matchingPath(_ keys: [DefinitionKey]) throws -> [DefinitionKey] {
         let hosts = Set(try virtualHosts().map(\.name))
-        return engine.table.keys(kind).filter {
-            hosts.contains($0.host) && $0.names.starts(with: pathParameters.dropFirst())
-        }
+        return keys.filter { hosts.contains($0.host) && $0.names.starts(with: pathParameters.dropFirst()) }
     }
 
-    private func existingKeys(_ kind: DefinitionKey.Kind) throws -> [DefinitionKey] {
-        let found = try keys(kind)
-        guard !found.isEmpty else {
-            throw ManagementError.notFound(
-                "no \(kind.rawValue) found for '\(pathParameters[1])' in virtual host '\(pathParameters[0])'")
-        }
-        return found
+    private func notFound(_ kind: DefinitionKey.Kind) -> ManagementError {
+        let titles: [DefinitionKey.Kind: String] = [
+            .rights: "permissions", .topicRights: "topic permissions", .operatorPolicy: "operator policy",
+        ]
+        let note =
+            kind == .rights && accounts.isTrusted(pathParameters[1])
+            ? "; this user has full access by default, so set permissions to restrict it" : ""
+        return .notFound(
+            """
+            no \(titles[kind] ?? kind.rawValue) found for '\(pathParameters[1])' in virtual host \
+            '\(pathParameters[0])'\(note)
+            """)
     }
 
-    func list(_ kind: DefinitionKey.Kind) throws { respond(rows: try keys(kind).compactMap(engine.table.object)) }
-    func show(_ kind: DefinitionKey.Kind) throws { respond(engine.table.object(try existingKeys(kind)[0]) ?? [:]) }
+    func list(_ kind: DefinitionKey.Kind) throws { respond(keys: try matchingPath(effectiveKeys(kind))) }
+
+    func show(_ kind: DefinitionKey.Kind) throws {
+        guard let object = try matchingPath(effectiveKeys(kind)).first.flatMap(effectiveObject) else {
+            throw notFound(kind)
+        }
+        respond(object)
+    }
 
     func put(_ kind: DefinitionKey.Kind) throws {
         guard !pathParameters[1].isEmpty else { throw ManagementError.badRequest("the name is empty") }
@@ -207,8 +269,10 @@ extension ApiCall {
     }
 
     func delete(_ kind: DefinitionKey.Kind) throws {
+        let keys = try matchingPath(engine.table.keys(kind))
+        guard !keys.isEmpty else { throw notFound(kind) }
         var change = DefinitionChange()
-        for key in try existingKeys(kind) { change.remove(key.text) }
+        for key in keys { change.remove(key.text) }
         commit(change)
     }
 }

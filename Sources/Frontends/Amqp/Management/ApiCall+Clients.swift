@@ -1,87 +1,73 @@
 // Management API handlers for connections, channels and consumers. Without the `monitoring` tag, users see only their
 // own connections and channels.
 //
-// `list` is "connections" or "channels". `queryBrokers` queries all brokers for nil and none for an empty list, and
-// omits brokers that do not respond in time.
+// The clients of brokers that do not respond in time are omitted.
 
 extension ApiCall {
-    /// Queries all brokers for the connections that match `filter`, or for their channels.
-    private func clients(
-        _ list: ShortString, like filter: FieldTable, completion: @escaping ([FieldTable]) throws -> Void
-    ) {
-        guard caller.has(.monitoring) || filter["user"]?.shortString ?? caller.name == caller.name else {
-            return attempt { try completion([]) }
-        }
-        queryBrokers([list: .table(filter + (caller.has(.monitoring) ? [:] : ["user": .text(caller.name)]))]) {
-            try completion($0.flatMap { $0.list(list) })
-        }
+    /// Reserved for a list before its length is known.
+    private static let clientListBytes = 4 << 20
+    private static let bytesPerConsumer = 1024
+
+    /// Restricts `filter` to the connections that the caller may see.
+    private func restricted(_ filter: FieldTable) -> FieldTable {
+        caller.has(.monitoring) ? filter : ["user": .text(caller.name)] + filter.without("user")
     }
 
-    func listClients(_ list: ShortString) throws {
-        let filter = pathParameters.isEmpty ? nil : try virtualHost().name
-        clients(list, like: [:]) {
-            self.respond(rows: $0.filter { filter == nil || $0["vhost"]?.shortString == filter })
-        }
+    private func respond(clients: ClientList) {
+        reserve(ApiCall.clientListBytes) { clients.load { try ListResponse(self).send($0) } }
+    }
+
+    func listClients(_ kind: ClientList.Kind) throws {
+        let hosts: Set<ShortString>? = pathParameters.isEmpty ? nil : [try virtualHost().name]
+        respond(clients: ClientList(kind, like: restricted([:]), in: hosts, for: self))
     }
 
     /// Filters by the connection `name` or `user` in the path.
-    func listClients(_ list: ShortString, by field: ShortString) {
-        clients(list, like: [field: .text(pathParameters[0])]) { self.respond(rows: $0) }
-    }
-
-    private func findByName(_ rows: [FieldTable], list: ShortString) throws -> FieldTable {
-        guard let found = rows.first(where: { $0["name"]?.shortString == pathParameters[0] }) else {
-            throw ManagementError.notFound("'\(pathParameters[0])' was not found among the open \(list)")
+    func listClients(_ kind: ClientList.Kind, by field: ShortString) {
+        guard caller.has(.monitoring) || field != "user" || pathParameters[0] == caller.name else {
+            return respond(rows: [])
         }
-        return found
-    }
-
-    func showConnection() {
-        clients("connections", like: ["name": .text(pathParameters[0])]) {
-            self.respond(try self.findByName($0, list: "connections"))
-        }
-    }
-
-    /// A channel's name is its connection's name followed by its number in parentheses.
-    func showChannel() {
-        let connection = pathParameters[0].bytes.prefix { $0 != UInt8(ascii: "(") }.dropLast()
-        clients("channels", like: ["name": .text(Array(connection))]) { [self] rows in
-            let found = try findByName(rows, list: "channels")
-            queryBrokers(
-                ["consumers": .bool(true), "queues": .bool(true)], of: found.count("consumer_count") > 0 ? nil : []
-            ) {
-                [self] reports in
-                respond(
-                    found + [
-                        "consumer_details": .list(
-                            consumers(in: reports).filter { $0["channel_details"]?.table?["name"] == found["name"] })
-                    ])
-            }
-        }
-    }
-
-    /// Lists the consumers, with the activity status reported by their queue leaders.
-    func consumers(in reports: [FieldTable]) -> [FieldTable] {
-        let active = Dictionary(
-            ApiCall.statistics(in: reports).compactMap { id, statistics in
-                engine.table.queues[id].map { ([$0.declaration.host, $0.name], statistics["active"] ?? .void) }
-            }
-        ) { first, _ in first }
-        return reports.flatMap { $0.list("consumers") }.map { consumer in
-            let queue = (["vhost", "name"] as [ShortString]).compactMap { consumer["queue"]?.table?[$0]?.shortString }
-            let status =
-                active[queue] ?? .void == .void ? "up" : active[queue] == consumer["id"] ? "single_active" : "waiting"
-            return consumer.without("id") + ["active": .bool(status != "waiting"), "activity_status": .text(status)]
-        }
+        respond(clients: ClientList(kind, like: restricted([field: .text(pathParameters[0])]), for: self))
     }
 
     func listConsumers() throws {
-        let hosts = Set(try virtualHosts().map(\.name))
-        queryBrokers(["consumers": .bool(true), "queues": .bool(true)]) { [self] reports in
-            respond(
-                rows: consumers(in: reports).filter {
-                    $0["queue"]?.table?["vhost"]?.shortString.map(hosts.contains) ?? false
-                })
+        respond(clients: ClientList(.consumers, like: [:], in: Set(try virtualHosts().map(\.name)), for: self))
+    }
+
+    /// Finds the connection or channel that the path names.
+    private func find(
+        _ kind: ClientList.Kind, like filter: FieldTable, completion: @escaping (FieldTable) throws -> Void
+    ) {
+        let name = pathParameters[0]
+        ClientList(kind, like: restricted(filter), for: self).load { source in
+            try source.rows((0..<source.count).filter { source.key($0).name == name }) { rows in
+                guard let found = rows.compactMap(\.self).first else {
+                    throw ManagementError.notFound("'\(name)' was not found among the open \(kind.rawValue)")
+                }
+                try completion(found)
+            }
+        }
+    }
+
+    func showConnection() { find(.connections, like: ["name": .text(pathParameters[0])]) { self.respond($0) } }
+
+    /// A channel's name is its connection's name followed by its number in parentheses.
+    func showChannel() {
+        let parts = pathParameters[0].bytes.split(separator: UInt8(ascii: "(")).map { ShortString($0.dropLast()) }
+        let number = parts.last.flatMap { Int($0.description) } ?? 0
+        let filter: FieldTable = ["name": .text(parts.first ?? RowKey.noName), "channel": .long(number)]
+        find(.channels, like: filter) { self.respond($0, consumerCount: $0.count("consumer_count"), like: filter) }
+    }
+
+    /// Responds with a queue or channel and its `consumer_details`.
+    func respond(_ object: FieldTable, consumerCount: Int, like filter: FieldTable) {
+        guard consumerCount > 0, listOptions.hasColumn("consumer_details") else {
+            return respond(object + ["consumer_details": .array([])])
+        }
+        reserve(min(consumerCount, 1 << 20) * ApiCall.bytesPerConsumer) {
+            ClientList(.consumers, like: filter, for: self).load {
+                try ListResponse(self).send(object, lists: [("consumer_details", $0)])
+            }
         }
     }
 

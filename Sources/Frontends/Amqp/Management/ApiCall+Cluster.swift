@@ -3,6 +3,7 @@
 
 import Basics
 import ClusterImage
+import Configuration
 import DataPath
 import Log
 import MetadataService
@@ -26,26 +27,34 @@ extension ApiCall {
         ]
     }
 
-    func showOverview() {
-        queryBrokers(["node": .bool(true), "queues": .bool(true)]) { [self] reports in
-            let hosts = try virtualHosts()
-            let statistics = ApiCall.statistics(in: reports)
-            let queues = hosts.flatMap(\.queues.values)
+    func showOverview() throws {
+        let hosts = try virtualHosts()
+        reserve(totalsBytes) {
+            QueueStatisticsReader(self).totals(of: [hosts.flatMap(\.queues.values)]) {
+                self.showOverview(of: hosts, totals: $0[0])
+            }
+        }
+    }
+
+    private func showOverview(of hosts: [VirtualHost], totals: QueueStatisticsReader.Totals) {
+        queryBrokers(["node": .bool(true)]) { [self] reports in
             let nodes = caller.has(.monitoring) ? reports.compactMap { $0["node"]?.table } : []
-            let queueStatistics = queues.compactMap { statistics[$0.id] }
             let total = { (name: String) in FieldValue.long(nodes.reduce(0) { $0 + $1.count(name) }) }
-            let stats = (caller.has(.monitoring) ? nodes : queueStatistics).compactMap { $0["message_stats"]?.table }
+            let stats =
+                caller.has(.monitoring) ? nodes.compactMap { $0["message_stats"]?.table } : [totals.messageStats]
             let objects: FieldTable = [
                 "connections": total("connections"), "channels": total("channels"),
-                "consumers": .long(queueStatistics.reduce(0) { $0 + $1.count("consumers") }),
-                "queues": .long(queues.count), "exchanges": .long(hosts.reduce(0) { $0 + $1.exchanges.count + 1 }),
+                "consumers": .long(totals.consumerCount),
+                "queues": .long(hosts.map(\.queues.count).reduce(0, +)),
+                "exchanges": .long(hosts.reduce(0) { $0 + $1.exchanges.count + 1 }),
             ]
             let overview: FieldTable = [
                 "management_version": ApiCall.emulatedVersion, "erlang_version": .text("none"),
                 "erlang_full_version": .text("none"),
                 "cluster_name": clusterName, "node": AmqpEngine.name(of: engine.nodeId), "rates_mode": .text("basic"),
                 "statistics_db_event_queue": .long(0), "object_totals": .table(objects),
-                "queue_totals": .table(.sum(ApiCall.lengthMetrics, of: queueStatistics)),
+                "queue_totals": .table(totals.lengths), "disable_stats": .bool(false),
+                "enable_queue_totals": .bool(true),
                 "message_stats": .table(.sum(AmqpEngine.messageMetrics.map(\.key), of: stats)),
                 "churn_rates": .table(
                     .sum(AmqpEngine.churnMetrics.map(\.key), of: nodes.compactMap { $0["churn_rates"]?.table })),
@@ -59,12 +68,36 @@ extension ApiCall {
         }
     }
 
+    /// Frameworks check these flags before they use a queue type.
+    func listFeatureFlags() {
+        let flags = [("quorum_queue", "Quorum queues"), ("stream_queue", "Streams")]
+        respond(
+            rows: flags.map { (name: String, summary: String) -> FieldTable in
+                [
+                    "name": .text(name), "desc": .text(summary), "doc_url": .text(""), "state": .text("enabled"),
+                    "stability": .text("required"), "provided_by": .text("rabbit"),
+                ]
+            })
+    }
+
+    /// Resolves `rabbit@HOST`, which monitoring tools derive from the address that they connect to, often from its first
+    /// label only. A host that no broker advertises is taken as an alias of this broker.
+    private func canonicalNodeName(_ name: ShortString) -> FieldValue {
+        let prefix = "rabbit@"
+        guard name.hasPrefix(prefix) else { return .text(name) }
+        let host = name.description.dropFirst(prefix.count).lowercased() + "."
+        let matching = engine.context.view.image.brokers.filter { _, broker in
+            broker.endpoints.contains { ($0.host.lowercased() + ".").hasPrefix(host) }
+        }.map(\.key)
+        return AmqpEngine.name(of: matching.count == 1 ? matching[0] : engine.nodeId)
+    }
+
     func listNodes() {
-        // Placeholders for Erlang-specific fields that tools expect.
+        // Placeholders for Erlang-specific fields that tools expect. Nagios rejects zero process counts.
         let common: FieldTable = [
             "type": .text("disc"), "partitions": .array([]), "enabled_plugins": .array([]),
             "rates_mode": .text("basic"), "os_pid": .text("0"),
-            "run_queue": .long(0), "proc_used": .long(0), "proc_total": .long(0),
+            "run_queue": .long(0), "proc_used": .long(1), "proc_total": .long(1 << 20),
         ]
         queryBrokers(["node": .bool(true)]) { [self] reports in
             let rows = engine.context.view.image.brokers.map { id, broker -> FieldTable in
@@ -77,7 +110,8 @@ extension ApiCall {
                     + ["being_drained": .bool(broker.isShuttingDown)]
             }
             guard !pathParameters.isEmpty else { return respond(rows: rows) }
-            guard let row = rows.first(where: { $0["name"]?.shortString == pathParameters[0] }) else {
+            let name = canonicalNodeName(pathParameters[0])
+            guard let row = rows.first(where: { $0["name"] == name }) else {
                 throw ManagementError.notFound("node '\(pathParameters[0])' does not exist")
             }
             respond(row)
@@ -117,6 +151,30 @@ extension ApiCall {
                 ? nil : "the broker is fenced, out of contact with the cluster, or shutting down")
     }
 
+    /// Fails if stopping this broker would leave a queue with too few in-sync replicas to accept messages. Queues with
+    /// one replica are ignored, because waiting cannot help them.
+    func checkQuorumCritical() {
+        let view = engine.context.view
+        let critical = engine.table.queues.values.filter { queue in
+            guard let partition = view.image.topics[queue.id]?.partitions[0], partition.replicas.count > 1,
+                partition.inSync.contains(engine.nodeId)
+            else { return false }
+            return partition.inSync.count <= view.topic(queue.id)?.configuration.minInSyncReplicas ?? 1
+        }
+        guard !critical.isEmpty else { return respond(failure: nil) }
+        let hosts = Set(hostNames.filter(canView))
+        let visible = critical.filter { hosts.contains($0.declaration.host) }.sorted { $0.id < $1.id }
+        let rows = visible.prefix(ApiCall.rowsPerStep).map { queue -> FieldTable in
+            [
+                "name": .text(queue.name), "virtual_host": .text(queue.declaration.host),
+                "readable_name": .text(queue.title), "type": .text(queue.declared.kind.rawValue),
+            ]
+        }
+        respond(
+            failure: "stopping this broker would leave queues with too few in-sync replicas",
+            details: ["queues": .list(rows)])
+    }
+
     /// Checks for an active listener. The path parameter is a port or a comma-separated list of protocols.
     func checkListener(_ field: ShortString) {
         let requested = pathParameters[0].description.split(separator: ",").map {
@@ -140,6 +198,12 @@ extension ApiCall {
     /// host's export omits its name, the users and the permissions.
     func export() throws {
         let hosts = try virtualHosts()
+        reserve(engine.table.memoryBytes / 2) { [self] in
+            try ListResponse(self).send(product, lists: exportedLists(of: hosts))
+        }
+    }
+
+    private func exportedLists(of hosts: [VirtualHost]) -> [ListResponse.NamedList] {
         let hostNames = Set(hosts.map(\.name))
         func stored(_ kind: DefinitionKey.Kind) -> [FieldTable] {
             engine.table.objects(kind).filter { $0["vhost"]?.shortString.map(hostNames.contains) ?? false }
@@ -150,33 +214,24 @@ extension ApiCall {
                 "name": policy["name"] ?? .void, "value": .table(policy.without("vhost", "name")),
             ]
         }
-        var lists: [(ShortString, [FieldTable])] = [
-            ("parameters", operatorPolicies), ("policies", stored(.policy)),
-            ("queues", hosts.flatMap(\.queues.values).filter { $0.temporaryHome == nil }.map(\.exported)),
-            (
-                "exchanges",
-                hosts.flatMap { vhost in
-                    vhost.exchanges.values.filter { $0.id != .zero }.map {
-                        vhost.object($0.declaration).without("policy")
-                    }
-                }
-            ),
-            (
-                "bindings",
-                hosts.flatMap { vhost in vhost.durableBindings.map { vhost.object($0).without("properties_key") } }
-            ),
+        let queues = hosts.flatMap(\.queues.values).filter { $0.temporaryHome == nil }
+        let exchanges = RowSource.exchanges(in: hosts) {
+            $0.exchanges.values.filter { $0.id != .zero }.map(\.declaration)
+        }
+        let bindings = RowSource.bindings(in: hosts, select: \.durableBindings)
+        let lists: [ListResponse.NamedList] = [
+            ("parameters", RowSource(operatorPolicies)), ("policies", RowSource(stored(.policy))),
+            ("queues", RowSource(queues, key: \.rowKey, row: { $0.exported })),
+            ("exchanges", exchanges.map { $0.without("policy") }),
+            ("bindings", bindings.map { $0.without("properties_key") }),
         ]
-        if pathParameters.isEmpty {
-            let access: [(ShortString, [FieldTable])] = [
-                ("users", engine.table.objects(.user).map(redacted)), ("vhosts", hosts.map { object(ofHost: $0.name) }),
-                ("permissions", stored(.rights)), ("topic_permissions", stored(.topicRights)),
-            ]
-            lists = access + lists
-        }
-        let fields = lists.map {
-            FieldTable.Field(name: $0, value: .list(pathParameters.isEmpty ? $1 : $1.map { $0.without("vhost") }))
-        }
-        respond(Outcome(value: .table(product + FieldTable(fields)), hasLists: true))
+        guard pathParameters.isEmpty else { return lists.map { ($0.name, $0.source.map { $0.without("vhost") }) } }
+        let access: [ListResponse.NamedList] = [
+            ("users", RowSource(engine.table.objects(.user)).map(redacted)),
+            ("vhosts", RowSource(hosts.map(\.name), key: { RowKey(name: $0) }, row: object(ofHost:))),
+            ("permissions", RowSource(stored(.rights))), ("topic_permissions", RowSource(stored(.topicRights))),
+        ]
+        return access + lists
     }
 }
 

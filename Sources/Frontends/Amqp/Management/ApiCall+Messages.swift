@@ -5,6 +5,7 @@
 import Basics
 import Bytes
 import Environment
+import MetadataService
 
 extension ApiCall {
     /// A get, or one batch of a move, stops once it has fetched this many bytes.
@@ -14,6 +15,13 @@ extension ApiCall {
     /// A move starts no new batch after this time.
     private static let moveTimeLimit = Duration.seconds(4)
 
+    /// Short, because a get removes messages even if its client has given up waiting.
+    private static let fetchMemoryTimeout = Duration.seconds(5)
+
+    /// Message sizes are unknown before a get, so this covers the usual maximum with its JSON. A small node reserves
+    /// two thirds of its management share, and thus runs one get at a time beside other requests.
+    private var fetchMemoryBytes: Int { min(64 << 20, engine.node.memory.limit(of: .management) / 3 * 2) }
+
     /// An unacked message on the internal channel.
     private struct FetchedMessage {
         let isRedelivered: Bool
@@ -21,13 +29,13 @@ extension ApiCall {
         let key: ShortString
         let readyCount: Int
         let properties: Properties
-        let body: [UInt8]
+        let body: ByteSlice
     }
 
-    private static func publication(_ exchange: ShortString, key: ShortString, properties: Properties, body: [UInt8])
+    private static func publication(_ exchange: ShortString, key: ShortString, properties: Properties, body: ByteSlice)
         -> Command
     {
-        let content = Command.Content.message(properties, body: ByteSlice(body))
+        let content = Command.Content.message(properties, body: body)
         return InternalChannel.command(
             .publish(Publication(exchange: exchange, key: key, isMandatory: true, isImmediate: false)), content: content
         )
@@ -74,7 +82,7 @@ extension ApiCall {
         }
         let publication = ApiCall.publication(
             try exchangeName(), key: try body.shortString("routing_key"),
-            properties: try Properties(object: body.object("properties")), body: payload)
+            properties: try Properties(object: body.object("properties")), body: ByteSlice(payload))
         try store([publication], in: "a destination queue", by: openChannel()) {
             self.respond(["routed": .bool($0)])
         }
@@ -88,12 +96,16 @@ extension ApiCall {
         guard found.count < count, byteCount < ApiCall.maxFetchBytes else { return try completion(found) }
         channel.run([InternalChannel.command(.get(pathParameters[1], needsAcknowledgement: true))]) { [self] replies in
             for case .fetched(let entry, let properties, let readyCount) in replies {
+                // Copy a small body, which would otherwise keep its whole record batch in memory.
+                let stored = entry.message.body
+                let body = stored.count < stored.memory.capacity / 2 ? ByteSlice(stored.array) : stored
                 let message = FetchedMessage(
                     isRedelivered: entry.isRedelivered, exchange: entry.message.exchange, key: entry.message.keys[0],
-                    readyCount: readyCount, properties: try Properties(properties), body: entry.message.body.array)
+                    readyCount: readyCount, properties: try Properties(properties), body: body)
+                let messageBytes = body.count + max(properties.count, message.properties.headers?.memoryBytes ?? 0)
                 return try get(
                     count, by: channel, found: found + [message],
-                    byteCount: byteCount + message.body.count + properties.count, completion: completion)
+                    byteCount: byteCount + messageBytes, completion: completion)
             }
             try completion(found)
         }
@@ -112,22 +124,33 @@ extension ApiCall {
         let count = try body.number("count", else: 1, in: 0...Int.max)
         let maxBytes = try body.number("truncate", else: .max, in: 0...Int.max)
         let isBinary = try body.text("encoding", else: "auto") == "base64"
-        let channel = try openChannel(requeuesAsUndelivered: caller.name.isEmpty)
-        try get(min(count, ApiCall.maxFetchCount), by: channel) { [self] messages in
-            let rows = messages.map { message -> FieldTable in
-                let shown = Array(message.body.prefix(maxBytes))
-                let isText = !isBinary && String(validating: shown, as: UTF8.self) != nil
-                return [
-                    "payload_bytes": .long(message.body.count), "redelivered": .bool(message.isRedelivered),
-                    "exchange": .text(message.exchange),
-                    "routing_key": .text(message.key), "message_count": .long(message.readyCount),
-                    "properties": .table(message.properties.object),
-                    "payload": isText ? .text(shown) : .text(Base64.encode(shown)),
-                    "payload_encoding": .text(isText ? "string" : "base64"),
-                ]
+        reserve(fetchMemoryBytes, timeout: ApiCall.fetchMemoryTimeout) { [self] in
+            let channel = try openChannel(requeuesAsUndelivered: caller.name.isEmpty)
+            try get(min(count, ApiCall.maxFetchCount), by: channel) { [self] messages in
+                try use(messages.reduce(0) { $0 + $1.body.count })
+                runOnPool({ ApiCall.encode(messages, maxBytes: maxBytes, allowsText: !isBinary) }) { [self] json in
+                    try use(json.byteCount)
+                    channel.run([ApiCall.acknowledgement(outcome)]) { _ in self.respond(Outcome(json: json)) }
+                }
             }
-            channel.run([ApiCall.acknowledgement(outcome)]) { _ in self.respond(rows: rows) }
         }
+    }
+
+    private static func encode(_ messages: [FetchedMessage], maxBytes: Int, allowsText: Bool) -> JsonChunks {
+        var json = JsonChunks()
+        json.append(raw: "[")
+        for (index, message) in messages.enumerated() {
+            if index > 0 { json.append(raw: ",") }
+            json.openObject([
+                "payload_bytes": .long(message.body.count), "redelivered": .bool(message.isRedelivered),
+                "exchange": .text(message.exchange), "routing_key": .text(message.key),
+                "message_count": .long(message.readyCount), "properties": .table(message.properties.object),
+            ])
+            json.append(payload: message.body.prefix(maxBytes), allowsText: allowsText)
+            json.append(raw: "}")
+        }
+        json.append(raw: "]")
+        return json
     }
 
     /// Acknowledges each message only after the destination has stored it. Responds with the moved and remaining
@@ -142,9 +165,11 @@ extension ApiCall {
             throw ManagementError.badRequest("the destination must differ from the source queue")
         }
         let count = try body.number("count", else: .max, in: 1...Int.max)
-        try move(
-            count, to: destination, by: openChannel(requeuesAsUndelivered: true), movedCount: 0,
-            until: engine.loop.now + ApiCall.moveTimeLimit)
+        reserve(fetchMemoryBytes, timeout: ApiCall.fetchMemoryTimeout) { [self] in
+            try move(
+                count, to: destination, by: openChannel(requeuesAsUndelivered: true), movedCount: 0,
+                until: engine.loop.now + ApiCall.moveTimeLimit)
+        }
     }
 
     /// Checks the ready count, because a get also returns nothing while the queue is at its unacked limit. Assumes that

@@ -38,6 +38,10 @@ extension ApiCall {
                 "operator_policy": .optional(queue.policies.operatorPolicy),
                 "effective_policy_definition": .table(vhost.policyDefinition(of: queue)),
             ]
+        let limit = queue.settings.deliveryLimit
+        if queue.declared.kind == .quorum || limit < .max {
+            object["delivery_limit"] = limit < .max ? .long(limit) : .text("unlimited")
+        }
         if let location { object["node"] = AmqpEngine.name(of: location.node) }
         if let topic = engine.context.view.image.topics[queue.id], let partition = topic.partitions[0] {
             object =
@@ -52,10 +56,21 @@ extension ApiCall {
 
     func listQueues() throws {
         let hosts = try virtualHosts()
-        queryBrokers(["queues": .bool(true)]) { [self] reports in
-            let statistics = ApiCall.statistics(in: reports)
-            respond(rows: hosts.flatMap(\.queues.values).map { object($0, statistics: statistics[$0.id]) })
-        }
+        respond(definitions: { [self] in
+            let queues = hosts.flatMap(\.queues.values)
+            let reader = QueueStatisticsReader(self)
+            return RowSource(count: queues.count) {
+                queues[$0].rowKey
+            } rows: { [self] positions, completion in
+                let batch = positions.map { queues[$0] }
+                reader.read(batch) { [self] statistics in
+                    try completion(
+                        zip(batch, statistics).map {
+                            engine.table.queues[$0.id] == nil ? nil : object($0, statistics: $1)
+                        })
+                }
+            }
+        })
     }
 
     /// Waits until `deadline` for a leader, because autoscalers treat a queue without statistics as empty.
@@ -70,10 +85,9 @@ extension ApiCall {
                 _ = engine.after(.milliseconds(100)) { [self] in attempt { try showQueue(until: deadline) } }
                 return
             }
-            queryBrokers(["consumers": id], of: statistics?.count("consumers") ?? 0 > 0 ? nil : []) { [self] reports in
-                respond(
-                    object(queue, statistics: statistics) + ["consumer_details": .list(consumers(in: reports + found))])
-            }
+            respond(
+                object(queue, statistics: statistics),
+                consumerCount: statistics?.count("consumers") ?? 0, like: ["queue": id])
         }
     }
 
@@ -106,4 +120,8 @@ extension ApiCall {
             try queue().name, ifUnused: query["if-unused"] == "true", ifEmpty: query["if-empty"] == "true")
         try perform(deletion, outcome: Outcome(status: 204))
     }
+}
+
+extension QueueDefinition {
+    var rowKey: RowKey { RowKey(vhost: declaration.host, name: name) }
 }

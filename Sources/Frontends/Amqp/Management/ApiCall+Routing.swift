@@ -13,6 +13,12 @@ extension ApiCall {
     /// The exchange named in the path. Throws if it does not exist.
     func exchangeName() throws -> ShortString { try exchangeName(at: 1) }
 
+    func listExchanges() throws {
+        let hosts = try virtualHosts()
+        respond(definitions: { .exchanges(in: hosts) { [$0.defaultExchange] + $0.exchanges.values.map(\.declaration) } }
+        )
+    }
+
     func showExchange() throws {
         let vhost = try virtualHost()
         let name = try exchangeName()
@@ -44,15 +50,33 @@ extension ApiCall {
 
     // MARK: Bindings
 
-    func listBindings(to destination: Destination) throws {
+    func listBindings() throws {
+        let hosts = try virtualHosts()
+        respond(definitions: { .bindings(in: hosts, select: \.allBindings) })
+    }
+
+    /// Lists the bindings to `destination`, from `source` or from all exchanges.
+    func listBindings(to destination: Destination, from source: ShortString? = nil) throws {
         let vhost = try virtualHost()
-        respond(rows: vhost.bindings(to: destination).map(vhost.object))
+        reserve((vhost.bindingsByDestination[destination]?.count ?? 0) * ApiCall.bytesPerStoredRow) {
+            try ListResponse(self).send(
+                .bindings(in: [vhost]) { $0.bindings(to: destination).filter { source == nil || $0.source == source } })
+        }
     }
 
     func listOutgoingBindings() throws {
         let vhost = try virtualHost()
         let name = try exchangeName()
-        respond(rows: (vhost.exchanges[name]?.bindings ?? vhost.queues.keys.map(Binding.init)).map(vhost.object))
+        respond(definitions: {
+            .bindings(in: [vhost]) {
+                name.isEmpty ? $0.queues.keys.map(Binding.init) : $0.exchanges[name]?.bindings ?? []
+            }
+        })
+    }
+
+    func listBindingsBetweenEndpoints() throws {
+        let (source, destination) = try endpoints()
+        try listBindings(to: destination, from: source)
     }
 
     /// Parses the path parameters: virtual host, source, destination type (`q` or `e`) and destination.
@@ -69,7 +93,7 @@ extension ApiCall {
         )
     }
 
-    func bindingsBetweenEndpoints() throws -> [Binding] {
+    private func bindingsBetweenEndpoints() throws -> [Binding] {
         let (source, destination) = try endpoints()
         return try virtualHost().bindings(to: destination).filter { $0.source == source }
     }
@@ -106,7 +130,29 @@ extension ApiCall {
     }
 }
 
+extension RowSource {
+    static func exchanges(in hosts: [VirtualHost], select: (VirtualHost) -> [ExchangeDeclaration]) -> RowSource {
+        let items = hosts.flatMap { vhost in select(vhost).map { (vhost: vhost, exchange: $0) } }
+        return RowSource(
+            items, key: { RowKey(vhost: $0.vhost.name, name: $0.exchange.name) }, row: { $0.vhost.object($0.exchange) })
+    }
+
+    static func bindings(in hosts: [VirtualHost], select: (VirtualHost) -> [Binding]) -> RowSource {
+        let items = hosts.flatMap { vhost in select(vhost).map { (vhost: vhost, binding: $0) } }
+        return RowSource(items, key: { $0.binding.rowKey(in: $0.vhost.name) }, row: { $0.vhost.object($0.binding) })
+    }
+}
+
 extension Binding {
+    /// Includes the arguments and the destination type, so that all brokers divide a list into the same pages.
+    fileprivate func rowKey(in vhost: ShortString) -> RowKey {
+        let hash = arguments.fields.isEmpty ? 0 : Int(clamping: stableHash(Array(arguments.text.utf8)) >> 2)
+        switch destination {
+        case .queue(let name): return RowKey(vhost: vhost, otherNames: [source, name, key], serial: hash)
+        case .exchange(let name): return RowKey(vhost: vhost, otherNames: [source, name, key], serial: ~hash)
+        }
+    }
+
     /// A queue's implicit binding to the default exchange.
     fileprivate init(toQueue name: ShortString) {
         self.init(BindingDeclaration(destination: .queue(name), source: "", key: name, arguments: [:]))
@@ -133,8 +179,7 @@ extension Binding {
 extension VirtualHost {
     fileprivate var defaultExchange: ExchangeDeclaration { ExchangeDeclaration(host: name, name: "", type: "direct") }
 
-    var exchangeObjects: [FieldTable] { ([defaultExchange] + exchanges.values.map(\.declaration)).map(object) }
-    var allBindings: [Binding] { queues.keys.map(Binding.init) + exchanges.values.flatMap(\.bindings) }
+    fileprivate var allBindings: [Binding] { queues.keys.map(Binding.init) + exchanges.values.flatMap(\.bindings) }
 
     fileprivate func bindings(to destination: Destination) -> [Binding] {
         guard case .queue(let name) = destination else { return Array(bindingsByDestination[destination] ?? []) }

@@ -1,5 +1,6 @@
 // A management API request in progress: matches the route, checks the caller's role and responds once. Handlers are in
-// extensions. JSON is parsed and serialized on the thread pool.
+// extensions. JSON is parsed and serialized on the thread pool. The request draws on the node's memory budget until
+// its response has been sent.
 //
 // A caller with an empty name came over the Kafka protocol, as the CLI does, and has already been authorized there. It
 // may use every GET route.
@@ -18,12 +19,14 @@ final class ApiCall {
         var status = 200
         var value: FieldValue?
         var location: String?
-        /// Whether the value is an object whose list fields still need sorting.
-        var hasLists = false
+        /// The encoded body, instead of `value`.
+        var json: JsonChunks?
     }
 
     /// The limit on concurrent requests.
     private static let maxConcurrentCalls = 256
+    /// The memory that a parsed body may take even if the budget is very small. It fits the CLI's largest request.
+    private static let minBodyMemoryBytes = 24 << 20
     /// Longer than a channel's own timeouts: 30 seconds for a queue leader and 60 for a commit.
     private static let channelTimeout = Duration.seconds(70)
 
@@ -32,12 +35,17 @@ final class ApiCall {
     let accounts: Accounts
     let method: String
     let query: [String: String]
-    let body: FieldTable
+    private(set) var body: FieldTable
+    let memory: ManagementMemory
+    /// The part of `memory` that is known to be in use.
+    var usedBytes = 0
     /// The reason to send to clients whose connections this request closes.
     var reason: String?
     /// The path segments that match the route's wildcards.
     private(set) var pathParameters: [ShortString] = []
     private var completion: ((Result<Outcome, ManagementError>) -> Void)?
+    /// Brokers that missed a query. They are not asked again, so that each delays the request only once.
+    private var silentBrokers: Set<NodeId> = []
     private var internalChannel: (InternalChannel, timer: TimerToken)?
 
     init(_ method: String, query: [String: String] = [:], body: FieldTable, by caller: ApiUser, engine: AmqpEngine) {
@@ -47,7 +55,10 @@ final class ApiCall {
         self.caller = caller
         self.engine = engine
         accounts = Accounts(engine.context.replicas)
+        memory = ManagementMemory(engine.node.memory)
     }
+
+    var listOptions: ApiListOptions { ApiListOptions(query: method == "GET" ? query : [:]) }
 
     /// `completion` runs on any thread, or not at all if the node stops.
     static func serve(
@@ -57,88 +68,86 @@ final class ApiCall {
         guard caller.has(.management) else {
             return completion(ManagementError.unauthorized("Not management user").response)
         }
-        guard engine.activeApiCallCount < maxConcurrentCalls, engine.node.brokerEpoch >= 0 else {
+        guard engine.management.callCount < maxConcurrentCalls, engine.node.brokerEpoch >= 0 else {
             return completion(
                 ManagementError.unavailable(
                     "the node is starting or already has \(maxConcurrentCalls) requests in progress: try again"
                 )
                 .response)
         }
-        engine.activeApiCallCount += 1
-        let respond = { (result: Result<Outcome, ManagementError>) in
-            engine.context.runOnPool({ completion(response(result, request: request)) }) {
-                engine.activeApiCallCount -= 1
+        engine.management.callCount += 1
+        let call = ApiCall(request.method, query: request.query, body: [:], by: caller, engine: engine)
+        call.reason = request.reason
+        call.completion = { [options = call.listOptions, memory = call.memory, budget = engine.node.memory] result in
+            engine.context.runOnPool({ completion(response(result, options: options, budget: budget)) }) {
+                memory.resize(to: 0)
+                engine.management.callCount -= 1
             }
         }
-        engine.context.runOnPool({ Result { try object(request.body) }.mapError(ManagementError.of) }) { parsed in
-            switch parsed {
-            case .failure(let problem): respond(.failure(problem))
-            case .success(let body):
-                guard !engine.isClosed else { return }
-                let call = ApiCall(request.method, query: request.query, body: body, by: caller, engine: engine)
-                call.reason = request.reason
-                call.start(request.path, onResult: respond)
+        call.attempt {
+            let route = try call.route(for: request.path)
+            call.parse(RequestBody(bytes: request.body)) { try route.handle(call) }
+        }
+    }
+
+    private func parse(_ text: RequestBody, then step: @escaping () throws -> Void) {
+        guard !text.bytes.isEmpty, method != "GET" else { return schedule(step) }
+        let limit = max(engine.node.memory.limit / 4 * 3, ApiCall.minBodyMemoryBytes)
+        runOnPool({ try text.memoryBytes(limit: limit) }) { [self] byteCount in
+            reserve(byteCount) { [self] in
+                try use(byteCount)
+                runOnPool({ try text.object() }) { [self] object in
+                    body = object
+                    schedule(step)
+                }
             }
         }
     }
 
-    private static func object(_ bytes: ByteSlice) throws -> FieldTable {
-        guard !bytes.isEmpty else { return [:] }
-        let value: Json
-        do {
-            value = try JsonReader.read(ByteSlice(Array(decodeText(bytes.array).utf8)))
-        } catch {
-            throw ManagementError.badRequest("the request body is not valid JSON: \(error)")
-        }
-        guard let table = try FieldValue(value).table else {
-            throw ManagementError.badRequest("the request body must be a JSON object")
-        }
-        return table
-    }
-
-    private static func response(_ result: Result<Outcome, ManagementError>, request: ManagementRequest)
-        -> ManagementResponse
-    {
-        do {
-            let outcome = try result.get()
-            var response = ManagementResponse(status: outcome.status, location: outcome.location)
-            try outcome.value.map {
-                request.method == "GET"
-                    ? try ApiListOptions(query: request.query).apply(to: $0, hasLists: outcome.hasLists) : $0
-            }?.json.append(
-                to: &response.body)
-            return response
-        } catch {
-            return ManagementError.of(error).response
+    private static func response(
+        _ result: Result<Outcome, ManagementError>, options: ApiListOptions, budget: MemoryBudget
+    ) -> ManagementResponse {
+        switch result {
+        case .failure(let error): return error.response
+        case .success(let outcome):
+            var json = outcome.json ?? JsonChunks()
+            if let value = outcome.value { json.append(value.table.map { .table(options.columns(of: $0)) } ?? value) }
+            return ManagementResponse(
+                status: outcome.status, chunks: json.chunks, location: outcome.location,
+                memory: ManagementMemory(budget, byteCount: json.byteCount))
         }
     }
 
     func start(_ path: [[UInt8]], onResult: @escaping (Result<Outcome, ManagementError>) -> Void) {
         completion = onResult
-        attempt {
-            guard path.allSatisfy({ $0.count <= 255 }) else {
-                throw ManagementError.badRequest("names must not exceed 255 bytes")
-            }
-            let matching = ApiRoute.all.filter { $0.matches(path) }
-            guard let route = matching.first(where: { $0.method == method }) else {
-                guard matching.isEmpty else {
-                    throw ManagementError.methodNotAllowed("expected \(matching.map(\.method).joined(separator: ", "))")
-                }
-                throw ManagementError.notFound("Martlet does not support this management API endpoint")
-            }
-            guard caller.has(route.role) || caller.name.isEmpty && method == "GET" else {
-                throw ManagementError.unauthorized(
-                    "Not \(route.role == .monitoring ? "monitor" : route.role.rawValue) user")
-            }
-            pathParameters = zip(route.parts, path).filter { $0.0 == "*" }.map { ShortString($1) }
-            try route.handle(self)
+        attempt { try route(for: path).handle(self) }
+    }
+
+    /// Finds the route, checks the caller's role and sets the path parameters.
+    private func route(for path: [[UInt8]]) throws -> ApiRoute {
+        guard path.allSatisfy({ $0.count <= 255 }) else {
+            throw ManagementError.badRequest("names must not exceed 255 bytes")
         }
+        let matching = ApiRoute.all.filter { $0.matches(path) }
+        guard let route = matching.first(where: { $0.method == method }) else {
+            guard matching.isEmpty else {
+                throw ManagementError.methodNotAllowed("expected \(matching.map(\.method).joined(separator: ", "))")
+            }
+            throw ManagementError.notFound("Martlet does not support this management API endpoint")
+        }
+        guard caller.has(route.role) || caller.name.isEmpty && method == "GET" else {
+            throw ManagementError.unauthorized(
+                "Not \(route.role == .monitoring ? "monitor" : route.role.rawValue) user")
+        }
+        pathParameters = zip(route.parts, path).filter { $0.0 == "*" }.map { ShortString($1) }
+        return route
     }
 
     // MARK: Responding
 
-    /// Runs `step` and turns a thrown error into the response.
+    /// Runs `step` and turns a thrown error into the response. Does nothing once the request has ended.
     func attempt(_ step: () throws -> Void) {
+        guard completion != nil, !engine.isClosed else { return }
         do { try step() } catch { finish(.failure(.of(error))) }
     }
 
@@ -156,7 +165,6 @@ final class ApiCall {
     }
 
     func respond(_ object: FieldTable) { respond(Outcome(value: .table(object))) }
-    func respond(rows: [FieldTable]) { respond(Outcome(value: .list(rows))) }
     func respond(isNew: Bool) { respond(Outcome(status: isNew ? 201 : 204)) }
 
     // MARK: Virtual hosts
@@ -231,6 +239,11 @@ final class ApiCall {
     func queryBrokers(
         _ request: FieldTable, of nodes: [NodeId]? = nil, completion: @escaping ([FieldTable]) throws -> Void
     ) {
-        engine.clusterQueries.send(request, of: nodes) { reports in self.attempt { try completion(reports) } }
+        let targets = (nodes ?? engine.clusterQueries.allBrokers).filter { !silentBrokers.contains($0) }
+        engine.clusterQueries.send(
+            request, of: targets, onTimeout: { self.silentBrokers.formUnion($0) },
+            completion: { reports in
+                self.schedule { try completion(reports) }
+            })
     }
 }

@@ -6,22 +6,46 @@ struct ApiListOptions {
     private static let maxPageSize = 500
     private static let maxColumns = 200
 
-    let query: [String: String]
+    /// The value of the field that `sort` names.
+    struct SortValue {
+        let number: Double
+        let text: ShortString
+    }
 
-    /// With `hasLists`, `value` is a definitions export, whose lists are only sorted. Any other single object only has
-    /// its columns selected.
-    func apply(to value: FieldValue, hasLists: Bool) throws -> FieldValue {
-        if hasLists, let fields = value.table?.fields {
-            let lists = fields.map {
-                $0.value.items.isEmpty
-                    ? $0 : .init(name: $0.name, value: .list(sorted($0.value.items.compactMap(\.table))))
-            }
-            return .table(FieldTable(lists))
-        }
-        guard case .array = value else { return value.table.map { .table(columns(of: $0)) } ?? value }
-        let all = value.items.compactMap(\.table)
-        let rows = sorted(try filteredByName(all))
-        guard query["page"] != nil else { return .list(rows.map(columns)) }
+    struct Selection {
+        /// The positions of the requested rows, in response order.
+        let positions: [Int]
+        /// The counts that describe the page, if one was requested.
+        var page: FieldTable?
+    }
+
+    private let query: [String: String]
+    private let sortPath: [ShortString]
+    /// Nil for all columns.
+    private let columnPaths: [ArraySlice<ShortString>]?
+
+    init(query: [String: String]) {
+        self.query = query
+        sortPath = ApiListOptions.path(query["sort"] ?? "")
+        let columns = query["columns"] ?? ""
+        columnPaths =
+            columns.isEmpty
+            ? nil
+            : columns.split(separator: ",", maxSplits: ApiListOptions.maxColumns).map { ApiListOptions.path($0)[...] }
+    }
+
+    /// Whether the list is sorted by a field that a `RowKey` does not have.
+    var needsRowsToSort: Bool { !["", "name", "vhost"].contains(query["sort"] ?? "") }
+
+    func sortValue(of row: FieldTable) -> SortValue {
+        let value = sortPath.reduce(FieldValue.table(row)) { $0.table?[$1] ?? .void }
+        return SortValue(number: value.double ?? -1, text: ShortString(value.displayText.utf8))
+    }
+
+    /// `sortValues` has one value per key if `needsRowsToSort`, and is empty otherwise.
+    func select(_ keys: [RowKey], sortValues: [SortValue]) throws -> Selection {
+        let rows = sorted(try filteredByName(keys), keys: keys, values: sortValues)
+        guard query["page"] != nil else { return Selection(positions: rows) }
         let parameters = FieldTable(
             ["page", "page_size"].compactMap { key in
                 query[key].map { .init(name: ShortString(key.utf8), value: .text($0)) }
@@ -29,24 +53,25 @@ struct ApiListOptions {
         let size = try parameters.number("page_size", else: 100, in: 1...ApiListOptions.maxPageSize)
         let pageCount = (rows.count + size - 1) / size
         let page = try parameters.number("page", else: 1, in: 1...max(1, pageCount))
-        let items = rows.dropFirst((page - 1) * size).prefix(size).map(columns)
-        return .table([
-            "filtered_count": .long(rows.count), "item_count": .long(items.count), "items": .list(items),
-            "page": .long(page),
-            "page_count": .long(pageCount), "page_size": .long(size), "total_count": .long(all.count),
-        ])
+        return Selection(
+            positions: Array(rows.dropFirst((page - 1) * size).prefix(size)),
+            page: [
+                "filtered_count": .long(rows.count), "page": .long(page), "page_count": .long(pageCount),
+                "page_size": .long(size), "total_count": .long(keys.count),
+            ])
     }
 
-    private func filteredByName(_ rows: [FieldTable]) throws -> [FieldTable] {
-        guard let nameFilter = query["name"], !nameFilter.isEmpty else { return rows }
+    private func filteredByName(_ keys: [RowKey]) throws -> [Int] {
+        guard let nameFilter = query["name"], !nameFilter.isEmpty else { return Array(keys.indices) }
         guard query["use_regex"] == "true" else {
-            return rows.filter { $0["name"]?.string?.lowercased().contains(nameFilter.lowercased()) ?? false }
+            let lowercased = nameFilter.lowercased()
+            return keys.indices.filter { keys[$0].name.description.lowercased().contains(lowercased) }
         }
         do throws(PatternError) {
             let pattern = try JavaPattern("(?i)" + nameFilter, rejectsSetOperations: false)
-            var found: [FieldTable] = []
-            for row in rows where try pattern.match(Array((row["name"]?.string ?? "").utf8)) != nil {
-                found.append(row)
+            var found: [Int] = []
+            for (position, key) in keys.enumerated() where try pattern.match(Array(key.name.description.utf8)) != nil {
+                found.append(position)
             }
             return found
         } catch {
@@ -54,22 +79,24 @@ struct ApiListOptions {
         }
     }
 
-    private func sorted(_ rows: [FieldTable]) -> [FieldTable] {
-        let paths =
-            ((query["sort"].map { [$0] } ?? []) + ["vhost", "name", "source", "destination", "routing_key", "user"])
-            .map(
-                ApiListOptions.path)
-        let keyed = rows.map { row in
-            let values = paths.map { $0.reduce(FieldValue.table(row)) { $0.table?[$1] ?? .void } }
-            return (
-                number: values[0].double ?? -1, texts: values.map { $0.shortString?.description ?? $0.displayText },
-                row: row
-            )
+    private func sorted(_ positions: [Int], keys: [RowKey], values: [SortValue]) -> [Int] {
+        func precedes(_ left: ShortString, _ right: ShortString) -> Bool {
+            left.bytes.lexicographicallyPrecedes(right.bytes)
         }
-        let ascending = keyed.sorted {
-            $0.number != $1.number ? $0.number < $1.number : $0.texts.lexicographicallyPrecedes($1.texts)
+        let isByName = query["sort"] == "name"
+        let ascending = positions.sorted {
+            if !values.isEmpty {
+                if values[$0].number != values[$1].number { return values[$0].number < values[$1].number }
+                if values[$0].text != values[$1].text { return precedes(values[$0].text, values[$1].text) }
+            }
+            let left = keys[$0]
+            let right = keys[$1]
+            if left.name != right.name, isByName || left.vhost == right.vhost { return precedes(left.name, right.name) }
+            if left.vhost != right.vhost { return precedes(left.vhost, right.vhost) }
+            if left.otherNames == right.otherNames { return left.serial < right.serial }
+            return left.otherNames.lexicographicallyPrecedes(right.otherNames, by: precedes)
         }
-        return query["sort_reverse"] == "true" ? ascending.reversed().map(\.row) : ascending.map(\.row)
+        return query["sort_reverse"] == "true" ? ascending.reversed() : ascending
     }
 
     /// Splits a dotted path to a nested field.
@@ -77,12 +104,9 @@ struct ApiListOptions {
         text.split(separator: ".", maxSplits: 8).map { ShortString($0.utf8) }
     }
 
-    private func columns(of row: FieldTable) -> FieldTable {
-        guard let text = query["columns"], !text.isEmpty else { return row }
-        return ApiListOptions.project(
-            text.split(separator: ",", maxSplits: ApiListOptions.maxColumns).map { ApiListOptions.path($0)[...] },
-            of: row)
-    }
+    func hasColumn(_ name: ShortString) -> Bool { columnPaths?.contains { $0.first == name } ?? true }
+
+    func columns(of row: FieldTable) -> FieldTable { columnPaths.map { ApiListOptions.project($0, of: row) } ?? row }
 
     private static func project(_ paths: [ArraySlice<ShortString>], of table: FieldTable) -> FieldTable {
         FieldTable(

@@ -27,9 +27,11 @@ struct ApiRoute: Sendable {
     static let all = Array([cluster, queues, routing, clients, access, unsupported].joined().joined())
 
     private static let cluster: [[ApiRoute]] = [
-        routes("GET", paths: "overview") { $0.showOverview() },
+        routes("GET", paths: "overview") { try $0.showOverview() },
         routes("GET", paths: "cluster-name") { $0.respond(["name": $0.clusterName]) },
         routes("GET", paths: "nodes nodes/*", role: .monitoring) { $0.listNodes() },
+        routes("GET", paths: "feature-flags") { $0.listFeatureFlags() },
+        routes("GET", paths: "health/checks/node-is-quorum-critical") { $0.checkQuorumCritical() },
         routes("GET", paths: "health/checks/alarms") { $0.checkAlarms(of: nil) },
         routes("GET", paths: "health/checks/local-alarms") { $0.checkAlarms(of: [$0.engine.nodeId]) },
         routes(
@@ -67,13 +69,13 @@ struct ApiRoute: Sendable {
 
     private static let routing: [[ApiRoute]] = [
         routes("GET", paths: "exchanges exchanges/*") {
-            $0.respond(rows: try $0.virtualHosts().flatMap(\.exchangeObjects))
+            try $0.listExchanges()
         },
         routes("GET", paths: "exchanges/*/*") { try $0.showExchange() },
         routes("PUT", paths: "exchanges/*/*") { try $0.declareExchange() },
         routes("DELETE", paths: "exchanges/*/*") { try $0.deleteExchange() },
         routes("GET", paths: "bindings bindings/*") {
-            $0.respond(rows: try $0.virtualHosts().flatMap { host in host.allBindings.map(host.object) })
+            try $0.listBindings()
         },
         routes("GET", paths: "queues/*/*/bindings") { try $0.listBindings(to: .queue(try $0.queue().name)) },
         routes("GET", paths: "exchanges/*/*/bindings/destination") {
@@ -81,7 +83,7 @@ struct ApiRoute: Sendable {
         },
         routes("GET", paths: "exchanges/*/*/bindings/source") { try $0.listOutgoingBindings() },
         routes("GET", paths: "bindings/*/e/*/*/*") {
-            $0.respond(rows: try $0.bindingsBetweenEndpoints().map(try $0.virtualHost().object))
+            try $0.listBindingsBetweenEndpoints()
         },
         routes("POST", paths: "bindings/*/e/*/*/*") { try $0.bind() },
         routes("GET", paths: "bindings/*/e/*/*/*/*") { $0.respond(try $0.virtualHost().object($0.binding())) },
@@ -89,10 +91,10 @@ struct ApiRoute: Sendable {
     ]
 
     private static let clients: [[ApiRoute]] = [
-        routes("GET", paths: "connections vhosts/*/connections") { try $0.listClients("connections") },
-        routes("GET", paths: "channels vhosts/*/channels") { try $0.listClients("channels") },
-        routes("GET", paths: "connections/username/*") { $0.listClients("connections", by: "user") },
-        routes("GET", paths: "connections/*/channels") { $0.listClients("channels", by: "name") },
+        routes("GET", paths: "connections vhosts/*/connections") { try $0.listClients(.connections) },
+        routes("GET", paths: "channels vhosts/*/channels") { try $0.listClients(.channels) },
+        routes("GET", paths: "connections/username/*") { $0.listClients(.connections, by: "user") },
+        routes("GET", paths: "connections/*/channels") { $0.listClients(.channels, by: "name") },
         routes("GET", paths: "connections/*") { $0.showConnection() },
         routes("GET", paths: "channels/*") { $0.showChannel() },
         routes("GET", paths: "consumers consumers/*") { try $0.listConsumers() },
@@ -109,6 +111,7 @@ struct ApiRoute: Sendable {
         routes("DELETE", paths: "vhosts/*", role: .administrator) { try $0.deleteVirtualHost() },
         routes("GET", paths: "users users/*", role: .administrator) { try $0.listUsers() },
         routes("PUT", paths: "users/*", role: .administrator) { try $0.putUser() },
+        routes("POST", paths: "users/bulk-delete", role: .administrator) { try $0.deleteUsers() },
         routes("DELETE", paths: "users/*", role: .administrator) { try $0.deleteUser() },
         routes("GET", paths: "users/*/permissions", role: .administrator) {
             $0.list(.rights, ofUser: $0.pathParameters[0])
@@ -145,7 +148,7 @@ struct ApiRoute: Sendable {
             paths:
                 """
                 parameters parameters/* parameters/*/* global-parameters vhost-limits vhost-limits/* user-limits \
-                user-limits/* shovels shovels/* federation-links federation-links/* feature-flags \
+                user-limits/* shovels shovels/* federation-links federation-links/* \
                 deprecated-features deprecated-features/used
                 """
         ) { $0.respond(rows: []) },

@@ -1,7 +1,9 @@
 // Queries brokers for their local state and gathers the reports. Queries and reports are field tables:
 //
 //     Key           Value                     Result
-//     queues        true, or a queue ID       statistics of the queues that the broker leads
+//     queues        true, an ID, or IDs       statistics of the queues that the broker leads
+//     client_index  kind, from and a filter   a batch of addresses (`AmqpEngine+ClientIndex`)
+//     client_rows   kind and addresses        the connections, channels or consumers at those addresses
 //     connections   optional name and user    matching connections
 //     channels      optional name and user    channels of matching connections
 //     consumers     true, or a queue ID       all consumers, or that queue's
@@ -9,11 +11,17 @@
 //     requester     vhost and name            whether a channel has that direct reply-to address
 //     close         name, user and reason     closes matching connections
 //
+// The unbatched forms (`connections`, `channels`, `consumers`, and `queues` with true) are used only between this
+// release and brokers without `ClusterFeature.largeQueues`.
+//
 // Owner: the queue loop.
 
 import Basics
 import Bytes
+import ClusterImage
+import DataPath
 import Environment
+import ReplicaManagement
 
 final class ClusterQueries {
     /// Brokers that do not respond within this time are omitted from the result.
@@ -23,6 +31,7 @@ final class ClusterQueries {
         var pendingBrokers: Set<NodeId>
         var reports: [FieldTable] = []
         let timer: TimerToken
+        let onTimeout: ((Set<NodeId>) -> Void)?
         let completion: ([FieldTable]) -> Void
     }
 
@@ -31,13 +40,23 @@ final class ClusterQueries {
 
     init(_ engine: AmqpEngine) { self.engine = engine }
 
-    /// Queries `nodes`, or all brokers if nil. Never calls back synchronously.
-    func send(_ query: FieldTable, of nodes: [NodeId]? = nil, completion: @escaping ([FieldTable]) -> Void) {
+    var allBrokers: [NodeId] { engine.peerTransport.otherBrokers + [engine.nodeId] }
+
+    /// Whether the broker understands `client_index`, `client_rows` and a list of queue IDs.
+    func supportsBatches(_ node: NodeId) -> Bool {
+        node == engine.nodeId || engine.context.view.image.brokers[node]?.supports(.largeQueues) ?? false
+    }
+
+    /// Never calls back synchronously. `onTimeout` receives the other brokers that did not respond.
+    func send(
+        _ query: FieldTable, of nodes: [NodeId], onTimeout: ((Set<NodeId>) -> Void)? = nil,
+        completion: @escaping ([FieldTable]) -> Void
+    ) {
         let number = engine.nextSerial()
-        let targets = (nodes ?? engine.peerTransport.otherBrokers + [engine.nodeId]).filter(
-            engine.peerTransport.canSend)
+        let targets = nodes.filter(engine.peerTransport.canSend)
         let timer = engine.after(targets.isEmpty ? .zero : ClusterQueries.timeout) { [self] in finish(number) }
-        pending[number] = PendingQuery(pendingBrokers: Set(targets), timer: timer, completion: completion)
+        pending[number] = PendingQuery(
+            pendingBrokers: Set(targets), timer: timer, onTimeout: onTimeout, completion: completion)
         for node in targets { engine.peerTransport.send(.query(number: number, query), to: node) }
     }
 
@@ -50,6 +69,7 @@ final class ClusterQueries {
     private func finish(_ number: Int64) {
         guard let query = pending.removeValue(forKey: number) else { return }
         engine.loop.cancel(query.timer)
+        if !query.pendingBrokers.isEmpty { query.onTimeout?(query.pendingBrokers.subtracting([engine.nodeId])) }
         query.completion(query.reports)
     }
 

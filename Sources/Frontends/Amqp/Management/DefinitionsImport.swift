@@ -78,7 +78,7 @@ final class DefinitionsImport {
     private func plan(_ objects: ArraySlice<(list: ShortString, index: Int, value: FieldValue)>) {
         steps += objects.prefix(DefinitionsImport.plannedPerIteration).map(step)
         guard objects.count <= DefinitionsImport.plannedPerIteration else {
-            _ = call.engine.after(.zero) { [self] in plan(objects.dropFirst(DefinitionsImport.plannedPerIteration)) }
+            call.schedule { [self] in plan(objects.dropFirst(DefinitionsImport.plannedPerIteration)) }
             return
         }
         let named = Set(steps.filter { $0.list == "vhosts" && $0.action != .skip }.map(\.title))
@@ -91,7 +91,7 @@ final class DefinitionsImport {
                 step(
                     "vhosts", index: -1, value: .table(["name": .text($0), "metadata": call.body["metadata"] ?? .void]))
             }, at: 0)
-        if call.query["plan"] == "true" { call.respond(rows: rows) } else { runSteps() }
+        if call.query["plan"] == "true" { respondWithSteps() } else { runSteps() }
     }
 
     // MARK: Planning
@@ -290,13 +290,17 @@ final class DefinitionsImport {
         step.action = virtualHost.exchanges[source]?.has(binding) ?? false ? .keep : .create
     }
 
-    private var rows: [FieldTable] {
-        steps.map {
+    private func respondWithSteps() {
+        // Equal keys keep the steps in their order.
+        let source = RowSource(steps) { _ in
+            RowKey()
+        } row: {
             [
                 "list": .text($0.list), "index": .long($0.index), "vhost": .text($0.host), "name": .text($0.title),
                 "action": .text($0.action.rawValue), "note": .text($0.note),
             ]
         }
+        call.attempt { try ListResponse(call).send(source) }
     }
 
     // MARK: Execution
@@ -333,8 +337,8 @@ final class DefinitionsImport {
     /// With `?report=true` the response lists the steps. Otherwise a skipped or failed step is an error, so that tools
     /// cannot miss it.
     private func finish() throws {
-        guard call.query["report"] != "true" else { return call.respond(rows: rows) }
-        let unimported = steps.filter { $0.action == .skip || $0.action == .fail }
+        guard call.query["report"] != "true" else { return respondWithSteps() }
+        let unimported = steps.lazy.filter { $0.action == .skip || $0.action == .fail }
         guard !unimported.isEmpty else { return call.respond(isNew: false) }
         let texts = unimported.prefix(20).map { "\($0.list) '\($0.title)': \($0.note)" }
         throw ManagementError.badRequest(

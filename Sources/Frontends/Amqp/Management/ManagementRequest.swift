@@ -39,10 +39,15 @@ package struct ManagementRequest: Sendable {
 
 package struct ManagementResponse: Sendable {
     package var status: Int
-    /// The JSON body, or empty.
-    package var body: [UInt8] = []
+    /// The JSON body, if any. Each chunk is valid UTF-8.
+    package var chunks: [ByteSlice] = []
     /// The `Location` header for a new binding.
     package var location: String?
+    /// Accounts for the body in the node's memory budget. Keep it until the response has been sent.
+    package var memory: ManagementMemory?
+
+    /// A contiguous copy of the body.
+    package var body: [UInt8] { chunks.flatMap(\.array) }
 }
 
 /// A failed request, with RabbitMQ's status code and wording.
@@ -53,6 +58,7 @@ package struct ManagementError: Error {
 
     static func badRequest(_ reason: String) -> Self { Self(status: 400, error: "bad_request", reason: reason) }
     static func notFound(_ reason: String) -> Self { Self(status: 404, error: "Object Not Found", reason: reason) }
+    static func tooLarge(_ reason: String) -> Self { Self(status: 413, error: "payload_too_large", reason: reason) }
     static func methodNotAllowed(_ reason: String) -> Self {
         Self(status: 405, error: "method_not_allowed", reason: reason)
     }
@@ -78,7 +84,7 @@ package struct ManagementError: Error {
         let texts =
             [("error", error)] + (status == 404 ? [("reason", "Not Found"), ("detail", reason)] : [("reason", reason)])
         return ManagementResponse(
-            status: status, body: Array(Json.object(texts.map { ($0, .string($1)) }).encoded.utf8))
+            status: status, chunks: [ByteSlice(Json.object(texts.map { ($0, .string($1)) }).encoded.utf8)])
     }
 }
 

@@ -31,8 +31,12 @@ struct Meter {
 
 /// A queue's message counters, recorded while this broker leads it.
 final class QueueTraffic {
+    static let metricNames = ["publish", "deliver", "get", "deliver_get", "redeliver", "ack"]
+
     var published = Meter()
     var delivered = Meter()
+    /// The part of `delivered` that was requested with basic.get.
+    var fetched = Meter()
     var redelivered = Meter()
     var acknowledged = Meter()
     /// Messages that were acknowledged or discarded.
@@ -40,6 +44,17 @@ final class QueueTraffic {
     var deadLetterCount = 0
     /// `.distantFuture` until the first use.
     var lastUse = Instant.distantFuture
+
+    /// The metrics in `metricNames`.
+    func messageStats(at now: Instant) -> FieldTable {
+        let stats: FieldTable = [
+            published.fields("publish", at: now), delivered.fields("deliver_get", at: now),
+            fetched.fields("get", at: now), redelivered.fields("redeliver", at: now),
+            acknowledged.fields("ack", at: now),
+        ].reduce([:], +)
+        let rate = stats.rate("deliver_get") - stats.rate("get")
+        return stats + .metric("deliver", count: delivered.count - fetched.count, rate: (rate * 10).rounded() / 10)
+    }
 }
 
 extension FieldTable {

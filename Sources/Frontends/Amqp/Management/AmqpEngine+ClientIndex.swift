@@ -1,0 +1,100 @@
+// This broker's side of a `ClientList`: an index of its connections, channels or consumers, and the rows for a batch of
+// index entries.
+
+import Basics
+
+/// Locates a connection, channel or consumer, and has the names by which it is sorted.
+struct ClientAddress {
+    let broker: NodeId
+    let connection: Int
+    let vhost: ShortString
+    let connectionName: ShortString
+    var channel = 0
+    var consumerId = 0
+    var consumerTag = RowKey.noName
+
+    var encoded: FieldValue {
+        .array([
+            .long(Int(broker.rawValue)), .long(connection), .text(vhost), .text(connectionName), .long(channel),
+            .long(consumerId), .text(consumerTag),
+        ])
+    }
+}
+
+extension ClientAddress {
+    init?(_ encoded: FieldValue) {
+        let items = encoded.items
+        guard items.count >= 7, let broker = items[0].number, let connection = items[1].number,
+            let vhost = items[2].shortString, let name = items[3].shortString, let channel = items[4].number,
+            let consumerId = items[5].number, let tag = items[6].shortString
+        else { return nil }
+        self.init(
+            broker: NodeId(Int32(clamping: broker)), connection: connection, vhost: vhost, connectionName: name,
+            channel: channel, consumerId: consumerId, consumerTag: tag)
+    }
+}
+
+extension AmqpEngine {
+    /// An index response starts no further connection after this many connections and addresses.
+    private static let indexBatchSize = 2048
+
+    /// Lists the matching addresses, starting at connection ID `from`. `next` is present if there are more connections.
+    func clientIndex(_ request: FieldTable) -> FieldTable {
+        guard let kind = request["kind"]?.string.flatMap(ClientList.Kind.init) else { return [:] }
+        let start = request.count("from")
+        let channelNumber = request["channel"]?.number
+        let queue = request["queue"]?.string.flatMap { Uuid($0) }
+        var addresses: [FieldValue] = []
+        for (visitedCount, client) in connections.drop(while: { $0.id < start }).enumerated() {
+            guard visitedCount + addresses.count < AmqpEngine.indexBatchSize else {
+                return ["addresses": .array(addresses), "next": .long(Int(clamping: client.id))]
+            }
+            guard client.matches(request) else { continue }
+            var address = ClientAddress(
+                broker: nodeId, connection: Int(clamping: client.id), vhost: client.parameters.virtualHost,
+                connectionName: client.name.shortString ?? "")
+            guard kind != .connections else {
+                addresses.append(address.encoded)
+                continue
+            }
+            for channel in client.sortedChannels where channelNumber == nil || channelNumber == Int(channel.number) {
+                address.channel = Int(channel.number)
+                guard kind == .consumers else {
+                    addresses.append(address.encoded)
+                    continue
+                }
+                let consumers = channel.consumers.values.filter { queue == nil || $0.handle.queue.id == queue }
+                for consumer in consumers.sorted(by: { $0.options.id < $1.options.id }) {
+                    address.consumerId = Int(consumer.options.id)
+                    address.consumerTag = consumer.tag
+                    addresses.append(address.encoded)
+                }
+            }
+        }
+        return ["addresses": .array(addresses)]
+    }
+
+    /// Returns one value per address: its row, or void if it belongs to another broker or no longer exists.
+    func clientRows(_ request: FieldTable) -> [FieldValue] {
+        guard let kind = request["kind"]?.string.flatMap(ClientList.Kind.init) else { return [] }
+        return (request["addresses"]?.items ?? []).map {
+            ClientAddress($0).flatMap { row(kind, at: $0) }.map(FieldValue.table) ?? .void
+        }
+    }
+
+    private func row(_ kind: ClientList.Kind, at address: ClientAddress) -> FieldTable? {
+        // A restarted broker reuses connection IDs, so the name is checked too.
+        guard address.broker == nodeId, let client = client(UInt64(clamping: address.connection)),
+            client.name.shortString == address.connectionName
+        else { return nil }
+        let channel = client.channels[UInt16(clamping: address.channel)]
+        switch kind {
+        case .connections: return client.report
+        case .channels: return channel?.report
+        case .consumers:
+            return channel?.consumers[address.consumerTag].flatMap {
+                $0.options.id == address.consumerId ? $0.report : nil
+            }
+        }
+    }
+}
