@@ -20,7 +20,8 @@ struct RabbitConfiguration {
         "definitions.skip_if_unchanged": BrokerKeys.amqpDefinitionsSkipIfUnchanged.name,
         "cluster_formation.target_cluster_size_hint": BrokerKeys.amqpDefinitionsMinBrokers.name,
         "default_user": BrokerKeys.amqpDefaultUser.name, "default_pass": BrokerKeys.amqpDefaultPassword.name,
-        "default_vhost": BrokerKeys.amqpDefaultVhost.name,
+        "default_vhost": BrokerKeys.amqpDefaultVhost.name, "channel_max": BrokerKeys.amqpChannelMax.name,
+        "max_message_size": BrokerKeys.amqpMessageMaxBytes.name,
     ]
 
     /// Later values override earlier ones.

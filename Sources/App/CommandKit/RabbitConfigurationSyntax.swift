@@ -17,6 +17,7 @@ enum RabbitConfigurationSyntax {
         "load_definitions": "load_definitions", "local_path": "definitions.local.path",
         "skip_if_unchanged": "definitions.skip_if_unchanged", "default_user": "default_user",
         "default_pass": "default_pass", "default_vhost": "default_vhost", "consumer_timeout": "consumer_timeout",
+        "channel_max": "channel_max", "max_message_size": "max_message_size",
     ]
 
     /// Parses `key = value` lines. A `#` starts a comment, except within single quotes.

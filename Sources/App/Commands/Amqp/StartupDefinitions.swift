@@ -1,6 +1,7 @@
 // Reads the files of `martlet.amqp.definitions` and splits them into import requests. This happens before the node
 // touches its data, so a missing or malformed file fails the start at once.
 
+import AdminClient
 import Basics
 package import Bytes
 import CommandKit
@@ -83,14 +84,15 @@ package struct StartupDefinitions: Sendable {
         let file = try DefinitionFile(path: path, host: nil, limit: StartupDefinitions.maxBytes)
         warnings += file.unknownKeys.map { "\(path):\($0.line): ignoring '\($0.name)': \($0.note)".printable }
         users.formUnion((file.lists["users"] ?? []).map { $0.text(of: "name") })
-        let host = file.target.map { "/" + $0.utf8.map { ($0 < 16 ? "%0" : "%") + String($0, radix: 16) }.joined() }
+        let call = ManagementCall(
+            .post, path: ["definitions", file.target].compactMap(\.self), query: [("report", "true")])
         for list in DefinitionFile.listNames {
             let objects = file.lists[list] ?? []
             for start in stride(from: 0, to: objects.count, by: StartupDefinitions.maxBatchSize) {
                 let part = objects[start...].prefix(StartupDefinitions.maxBatchSize)
                 batches.append(
                     Batch(
-                        file: path, list: list, target: "definitions\(host ?? "")?report=true",
+                        file: path, list: list, target: call.target,
                         body: ByteSlice(Json.object(file.body([list: Array(part)])).encoded.utf8),
                         lines: part.indices.map { file.line(of: list, index: $0) }))
             }
