@@ -41,7 +41,10 @@ extension Broker {
             throw .refused(problem)
         }
         let networks = try ListenerNetworks(environment, node: configuration, logger: logger)
-        let opened = try OpenedDirectories(environment, node: configuration, logger: logger, progress: progress)
+        let configuredBytes = configuration[BrokerKeys.memoryBudgetBytes]
+        let memory = MemoryBudget(limit: configuredBytes > 0 ? configuredBytes : environment.memoryBytes / 8 * 3)
+        let opened = try OpenedDirectories(
+            environment, node: configuration, memory: memory, logger: logger, progress: progress)
         let auditFile = AuditFile(environment, configuration: configuration, logger: logger)
         let isAudited = !configuration[BrokerKeys.auditLog].isEmpty
         let audit = AuditLog(isConfigured: isAudited, clock: environment.clock) { [logger] line in
@@ -50,7 +53,8 @@ extension Broker {
         networks.apply(opened.metadata.controller.image, isStart: true)
         let node = NodeContext(
             environment: environment, configuration: configuration, identity: opened.identity, logger: logger,
-            audit: audit, access: NodeAccess(configuration, audit: audit, clock: environment.clock), security: networks)
+            memory: memory, audit: audit, access: NodeAccess(configuration, audit: audit, clock: environment.clock),
+            security: networks)
         let replicas = ReplicaService(node: node, local: opened.replicas, image: opened.metadata.controller.image)
         let listeners = Listeners(replicas)
         let server = Server(

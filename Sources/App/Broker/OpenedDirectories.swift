@@ -24,7 +24,8 @@ struct OpenedDirectories {
     static let unboundControllerPort: UInt16 = 9093
 
     init(
-        _ environment: Environment, node: NodeConfiguration, logger: Logger, progress: RecoveryProgress
+        _ environment: Environment, node: NodeConfiguration, memory: MemoryBudget, logger: Logger,
+        progress: RecoveryProgress
     ) throws(StartFailure) {
         let (found, failed) = try OpenedDirectories.open(environment, node: node)
         try OpenedDirectories.checkListenersAvailable(environment, node: node)
@@ -61,7 +62,8 @@ struct OpenedDirectories {
             replicas = LocalReplicas(
                 directories: directories, directoryIds: validated.map(\.directoryId),
                 unopenedDirectories: failed.map(\.path),
-                metadataLog: metadata.log, node: node, environment: environment, logger: logger, progress: progress)
+                metadataLog: metadata.log, node: node, environment: environment, memory: memory, logger: logger,
+                progress: progress)
             try replicas.loadAll(metadata.controller.image, scans: scans)
             try replicas.clearCleanShutdownMarkers()
         } catch {

@@ -22,6 +22,8 @@ package final class MemoryBudget: Sendable {
         /// Messages being read from queue logs, or cached.
         case reads
         case deadLetters
+        /// Delayed records on their way from a Kafka producer to a delay log.
+        case delayedWrites
         case delayedReleases
         case management
         /// Deliveries that clients have not read from their sockets.
@@ -35,7 +37,7 @@ package final class MemoryBudget: Sendable {
 
         fileprivate var isHeldIndefinitely: Bool {
             switch self {
-            case .publishes, .appends, .reads, .deadLetters, .delayedReleases, .management: false
+            case .publishes, .appends, .reads, .deadLetters, .delayedWrites, .delayedReleases, .management: false
             case .deliveries, .unacked, .priorityIndexes, .temporaryMessages, .deduplication: true
             }
         }
@@ -46,7 +48,7 @@ package final class MemoryBudget: Sendable {
             case .unacked: 2
             case .temporaryMessages: 3
             case .management, .deliveries, .deduplication, .reads: 4
-            case .publishes, .appends, .deadLetters, .delayedReleases, .priorityIndexes: 8
+            case .publishes, .appends, .deadLetters, .delayedWrites, .delayedReleases, .priorityIndexes: 8
             }
         }
     }

@@ -11,7 +11,8 @@ extension Controller {
     /// Handles CreateTopics. Each topic succeeds or fails independently. `replicaLimits` holds each broker's replica
     /// capacity. `quota` is charged even for validate-only requests.
     package mutating func createTopics(
-        _ request: CreateTopicsRequest, replicaLimits: [NodeId: Int] = [:], quota: PartitionQuota = { _ in true }
+        _ request: CreateTopicsRequest, replicaLimits: [NodeId: Int] = [:], wallClock: Timestamp = .none,
+        quota: PartitionQuota = { _ in true }
     ) -> ControllerResult<CreateTopicsResponse> {
         var capacity = ReplicaCapacity(replicaLimits, in: image)
         var decision = ControllerResult(response: CreateTopicsResponse())
@@ -33,7 +34,9 @@ extension Controller {
                 continue
             }
             do throws(ApiError) {
-                let plan = try plan(topic, pendingNames: created, capacity: capacity)
+                let delayLogs = DelayLogCapacity(for: topic.name, limits: replicaLimits, in: image, at: wallClock)
+                let admitted = try delayLogs?.admit(topic)
+                let plan = try plan(admitted ?? topic, pendingNames: created, capacity: capacity)
                 try capacity.reserve(for: plan.records)
                 guard quota(Int(plan.result.numPartitions)) else { throw ApiError.quotaExceeded }
                 if let id = topic.configs.first(where: { $0.name == TieringConfiguration.idKey })?.value.flatMap({

@@ -47,7 +47,7 @@ package final class NodeContext: Sendable {
 
     package init(
         environment: Environment, configuration: NodeConfiguration, identity: MetaProperties, logger: Logger,
-        audit: AuditLog, access: NodeAccess? = nil, security: (any ListenerSecurity)? = nil
+        memory: MemoryBudget, audit: AuditLog, access: NodeAccess? = nil, security: (any ListenerSecurity)? = nil
     ) {
         self.environment = environment
         self.configuration = configuration
@@ -56,8 +56,7 @@ package final class NodeContext: Sendable {
         self.audit = audit
         self.access = access
         self.security = security
-        let configuredBytes = configuration[BrokerKeys.memoryBudgetBytes]
-        memory = MemoryBudget(limit: configuredBytes > 0 ? configuredBytes : environment.memoryBytes / 8 * 3)
+        self.memory = memory
     }
 
     /// The network that `listener` listens on. It is also used to connect to the same listener on other nodes.

@@ -5,6 +5,7 @@
 import Basics
 import Bytes
 import Configuration
+import Environment
 import Records
 
 /// Thread-safe.
@@ -16,14 +17,14 @@ struct DelaySplit: Sendable {
     let guardedNow: Timestamp
     /// In milliseconds.
     let maxDelay: Int64
-    let memory: DelayedBatchMemory
+    let memory: MemoryBudget
 
     struct Parts: Sendable {
         var rest: RecordBatch
         /// One uncompressed batch per due day. The record timestamps are the due times.
         var delayed: [RecordBatch]
         var sentAt: Timestamp
-        var reservation: DelayedBatchReservation
+        var reservation: MemoryGrant
     }
 
     private final class DayBatchBuilder {
@@ -46,7 +47,7 @@ struct DelaySplit: Sendable {
         var faults: [InvalidBatchError.Fault] = []
         var isTooLarge = false
         var hasCapacity = true
-        let reservation = DelayedBatchReservation(memory)
+        let reservation = MemoryGrant(memory, use: .delayedWrites)
         do throws(RecordError) {
             let selection = try batch.selectRecords { record, sent in
                 do throws(InvalidBatchError) {
@@ -54,8 +55,8 @@ struct DelaySplit: Sendable {
                     let headers = RecordDelay.deliveryHeaders(of: record, sent: sent)
                     let size = RecordBatchBuilder.maxSize(key: record.key, value: record.value, headers: headers)
                     byteCount += size
-                    isTooLarge = isTooLarge || byteCount > DelayedBatch.maxBytes || size + BatchHeader.size > maxSize
-                    hasCapacity = hasCapacity && !isTooLarge && reservation.grow(by: size)
+                    isTooLarge = isTooLarge || byteCount > maxTotalBytes || size + BatchHeader.size > maxSize
+                    hasCapacity = hasCapacity && !isTooLarge && grow(reservation, by: size)
                     guard hasCapacity, faults.isEmpty else { return false }
                     let day = days[DueDay(of: due)] ?? DayBatchBuilder()
                     days[DueDay(of: due)] = day
@@ -80,6 +81,20 @@ struct DelaySplit: Sendable {
         }
     }
 
+    /// A batch that is alone may exceed the budget, so that any valid batch can be stored.
+    private func grow(_ reservation: MemoryGrant, by bytes: Int) -> Bool {
+        if reservation.tryGrow(by: bytes) { return true }
+        let isAlone = memory.usedBytes(of: .delayedWrites) == reservation.byteCount
+        // Give way immediately, so that two large batches do not both fail.
+        reservation.resize(to: isAlone ? reservation.byteCount + bytes : 0)
+        return isAlone
+    }
+
+    /// Lower on a small node, where a highly compressed batch could otherwise exhaust the memory.
+    private var maxTotalBytes: Int {
+        min(DelayedBatch.maxBytes, max(DelayedBatch.maxBytes / 4, maxSize, memory.limit / 4))
+    }
+
     private var maxSize: Int { min(configuration.maxMessageBytes, configuration.segmentBytes) }
 
     private var tooLargeError: InvalidBatchError {
@@ -88,7 +103,7 @@ struct DelaySplit: Sendable {
             message:
                 """
                 Delayed records are stored uncompressed. Each must fit within max.message.bytes (\(maxSize)), and \
-                the delayed records in a batch must not exceed \(DelayedBatch.maxBytes) bytes in total.
+                the delayed records in a batch must not exceed \(maxTotalBytes) bytes in total.
                 """)
     }
 

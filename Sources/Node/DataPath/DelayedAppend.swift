@@ -35,7 +35,7 @@ struct DelayedAppend {
         let split = DelaySplit(
             batch: batch, configuration: configuration, now: context.node.wallClock,
             guardedNow: context.replicas.local.maintenance.time(),
-            maxDelay: Int64(context.node.configuration[BrokerKeys.delayMaxMs]), memory: context.delayedBatchMemory)
+            maxDelay: Int64(context.node.configuration[BrokerKeys.delayMaxMs]), memory: context.node.memory)
         caller.runOnPoolInOrder(split.run) { result in
             switch result {
             case .failure(let error): completion(.failed(AppendFailure(error, replica: replica)))
@@ -83,14 +83,16 @@ struct DelayedAppend {
         if parts.rest.header.recordCount == 0 { replica.hasEmptyBatches.store(true, ordering: .relaxed) }
         caller.pauseConnection()
         caller.startRemoteTime()
-        gather(parts.delayed) { records, done in
-            let batch = DelayedBatch(records, for: target, metadataOffset: context.view.endOffset, sentAt: parts.sentAt)
-            context.storeDelayed(batch, timeout, done)
-        } completion: { (areStored: [Bool]) in
-            if areStored.contains(false) {
-                requestRetry(of: parts.rest.header)
-            } else {
-                completion(.append(parts.rest, hasStoredRecords: true))
+        let batches = parts.delayed.map {
+            DelayedBatch($0, for: target, metadataOffset: context.view.endOffset, sentAt: parts.sentAt)
+        }
+        context.storeDelayed(batches, timeout) { result in
+            parts.reservation.resize(to: 0)
+            switch result {
+            case .stored: completion(.append(parts.rest, hasStoredRecords: true))
+            case .failed: requestRetry(of: parts.rest.header)
+            case .refused(let reason):
+                completion(.failed(AppendFailure(InvalidBatchError(kind: .invalid, message: reason), replica: replica)))
             }
             caller.resumeConnection()
         }

@@ -67,3 +67,11 @@ package struct DelayedBatch: Sendable {
 
     package var day: DueDay { DueDay(of: records.header.baseTimestamp) }
 }
+
+package enum DelayStoreResult: Equatable, Sendable {
+    case stored
+    /// Some of the records may be stored. A retry may succeed.
+    case failed
+    /// Nothing was stored, because a delay log cannot be created until an operator intervenes.
+    case refused(reason: String)
+}

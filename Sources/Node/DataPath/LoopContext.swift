@@ -30,10 +30,12 @@ package final class LoopContext {
     package var onQueueChange: (Uuid) -> Void = { _ in }
     /// Stores delayed records in their delay log, the internal partition that holds them until they are due. Reports
     /// whether they were committed within the timeout. Always fails until a handler is installed.
-    package var storeDelayed: (DelayedBatch, Duration, @escaping (Bool) -> Void) -> Void = { $2(false) }
+    package var storeDelayed: ([DelayedBatch], Duration, @escaping (DelayStoreResult) -> Void) -> Void = { $2(.failed) }
+    /// Whether the cluster has had a topic for delayed records since this node started.
+    package var hasSeenDelayTopic = false
+    package private(set) lazy var memoryGrants = MemoryGrantQueue(node.memory, on: loop)
     /// A scratch buffer for reading batch headers.
     let headerScratch = Memory(capacity: BatchHeader.size)
-    let delayedBatchMemory = DelayedBatchMemory()
     /// Caches the last topic lookup, because most clients use the same topic repeatedly.
     private var lastTopic: TopicView?
 

@@ -1,7 +1,9 @@
 // Metrics for delayed delivery and for deduplication by the `martlet-id` header. Delayed records wait in delay logs,
 // which are partitions of internal topics, and each node reports those that it leads.
 
+import Log
 import Partitions
+import ReplicaManagement
 
 /// A snapshot of the delay logs that one event loop leads.
 package struct DelaySample: Sendable {
@@ -43,12 +45,21 @@ extension MetricTable {
         .counter(
             "martlet_dedup_forgotten_total", by: "topic",
             help: """
-                Deduplication IDs evicted before martlet.dedup.window.ms elapsed, because a partition keeps at \
-                most one million.
+                Deduplication IDs evicted before martlet.dedup.window.ms elapsed, because the node's memory budget \
+                was spent or a partition had one million.
                 """
         ) {
             $0.traffic.filter { $0.counts.evictedIds > 0 }.map {
                 LabeledValue($0.topic, value: $0.counts.evictedIds)
+            }
+        },
+        .gauge(
+            "martlet_dedup_incomplete_seconds", by: "topic",
+            help: "How much longer duplicates can be missed because deduplication IDs were evicted early."
+        ) { sample in
+            let local = sample.replicas.local
+            return local.deduplication.incompleteTopics(at: local.maintenance.time()).prefix(1000).map {
+                LabeledValue($0.topic, value: $0.remaining)
             }
         },
     ]

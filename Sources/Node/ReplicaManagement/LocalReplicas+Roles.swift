@@ -57,7 +57,10 @@ extension LocalReplicas {
         replica.log.configuration = LogConfiguration(configuration, of: replica.id, topicId: replica.topicId)
         let window = configuration.dedupWindowMilliseconds
         replica.setDeduplicationRules(
-            window > 0 ? DeduplicationRules(window: window, environment: environment, time: maintenance.time) : nil)
+            window > 0
+                ? DeduplicationRules(
+                    window: window, memory: deduplication, environment: environment, logger: logger,
+                    time: maintenance.time) : nil)
         replica.setSyncPolicy(SyncPolicy(configuration))
         replica.setBacklogRules(BacklogRules(configuration.queue, ofTopic: replica.id.topic))
         if configuration.queue.isQueue { hasQueues.store(true, ordering: .relaxed) }

@@ -119,6 +119,7 @@ package final class LocalReplicas: Sendable {
     package let handles: SegmentHandles
     let progress: RecoveryProgress
     package let traffic = TrafficTable()
+    package let deduplication: DeduplicationMemory
     package let maintenance: LogMaintenance
     /// Called on any thread when a replica's transition to leader completes only after the metadata has been applied.
     package let onDelayedLeadership = Mutex<(@Sendable () -> Void)?>(nil)
@@ -134,7 +135,7 @@ package final class LocalReplicas: Sendable {
 
     package init(
         directories: [LogDirectory], directoryIds: [Uuid], unopenedDirectories: [String], metadataLog: PartitionLog,
-        node: NodeConfiguration, environment: Environment, logger: Logger,
+        node: NodeConfiguration, environment: Environment, memory: MemoryBudget, logger: Logger,
         progress: RecoveryProgress = RecoveryProgress()
     ) {
         self.progress = progress
@@ -147,6 +148,7 @@ package final class LocalReplicas: Sendable {
         self.logger = logger
         var random = RandomSourceGenerator(environment.random)
         incarnation = Uuid.random(using: &random)
+        deduplication = DeduplicationMemory(memory)
         handles = SegmentHandles(limit: node[BrokerKeys.maxOpenSegments])
         maintenance = LogMaintenance(
             environment: environment, logger: logger, directories: directories.map(\.health),

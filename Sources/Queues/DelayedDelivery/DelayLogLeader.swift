@@ -57,7 +57,7 @@ final class DelayLogLeader {
     }
 
     var context: LoopContext { delays.context }
-    private var isDueSoon: Bool {
+    var isDueSoon: Bool {
         context.node.wallClock.milliseconds >= day.start.milliseconds - DelayLogLeader.preloadMilliseconds
     }
     /// Whether no records are pending and no more can arrive.
@@ -99,11 +99,11 @@ final class DelayLogLeader {
 
     // MARK: Steps
 
-    /// Schedules `step` for the end of this event-loop iteration.
+    /// Schedules `step` for the end of this event-loop iteration, or a later one if many logs have work.
     func wake() {
         guard !isStepScheduled, !isClosed else { return }
         isStepScheduled = true
-        context.loop.runNext { self.step() }
+        delays.steps.add { self.step() }
     }
 
     func wake(after delay: Duration) {
@@ -127,6 +127,7 @@ final class DelayLogLeader {
         guard isLoaded else { return load() }
         for query in exchange(&pendingQueries, with: []) { query(true) }
         if isDueSoon {
+            if let logs = delays.logs { state.windowBudget = logs.windowBudget() }
             refillWindows()
         } else if state.pendingCount > 0 {
             wake(after: .milliseconds(DelayLogLeader.preloadMilliseconds / 2))
@@ -157,9 +158,26 @@ final class DelayLogLeader {
 
     // MARK: Reading
 
-    /// Runs a scan on the thread pool. The result is nil if it failed, the leader epoch changed, or the state was
-    /// dropped meanwhile.
+    /// Waits for memory, and calls back with nil if the state was dropped meanwhile.
+    func reserveMemory(_ bytes: Int, completion: @escaping (MemoryGrant?) -> Void) {
+        context.memoryGrants.reserve(bytes, for: .delayedReleases) { [self, generation] grant in
+            completion(generation == self.generation ? grant : nil)
+        }
+    }
+
+    /// Runs a scan on the thread pool once there is memory for it. The result is nil if it failed, the leader epoch
+    /// changed, or the state was dropped meanwhile.
     func runScan<Work: LogScan>(_ work: Work, completion: @escaping (Work?) -> Void) {
+        reserveMemory(work.memoryBytes) { [self, context] grant in
+            guard let grant else { return completion(nil) }
+            startScan(work) { result in
+                context.memoryGrants.release(grant)
+                completion(result)
+            }
+        }
+    }
+
+    private func startScan<Work: LogScan>(_ work: Work, completion: @escaping (Work?) -> Void) {
         let finish = Confined(
             { [self, generation] (result: Result<Work, LogReadError>) in
                 guard generation == self.generation else { return completion(nil) }

@@ -21,6 +21,8 @@ final class DelayLogLeaders {
     unowned let delays: LoopDelays
     private var logs: [DelayTarget: DelayLogLeader] = [:]
     private var isSweepScheduled = false
+    /// The number of logs that index records in memory, and when to count them again.
+    private var indexingLogs: (count: Int, validUntil: Instant)?
     /// List and cancel requests in progress.
     var queryCount = 0
 
@@ -39,6 +41,18 @@ final class DelayLogLeaders {
 
     /// Sorted by due day.
     var all: [DelayLogLeader] { logs.values.sorted { ($0.day, $0.replica.id) < ($1.day, $1.replica.id) } }
+
+    /// The number of window entries for each log that is due soon. After downtime there can be hundreds of such logs,
+    /// so together they get as much memory as releases do. It is not reserved, because only releases can free it.
+    func windowBudget() -> Int {
+        let now = context.loop.now
+        if indexingLogs?.validUntil ?? now <= now {
+            indexingLogs = (logs.values.count(where: \.isDueSoon), now + .seconds(1))
+        }
+        // Windows may grow to three times their budget before they are trimmed.
+        let total = context.node.memory.limit(of: .delayedReleases) / (3 * MemoryLayout<DueEntry>.stride)
+        return min(DelayLogState.maxWindowBudget, max(256, total / max(1, indexingLogs?.count ?? 1)))
+    }
 
     var sample: DelaySample {
         var sample = DelaySample()
@@ -80,6 +94,7 @@ final class DelayLogLeaders {
         where logs[location] == nil {
             logs[location] = leaderReplica(location).map { DelayLogLeader($0, day: DueDay(of: start), delays: delays) }
             logs[location]?.wake()
+            indexingLogs = nil
         }
         scheduleSweep()
     }

@@ -56,10 +56,14 @@ struct DelayIndexChunk: Sendable {
 }
 
 package struct DelayLogState: Sendable {
+    static let maxWindowBudget = 100_000
+
     /// The approximate number of window entries across all targets, at 24 bytes each.
-    package var windowBudget = 100_000
+    package var windowBudget = DelayLogState.maxWindowBudget
     package private(set) var targets: [DelayTarget: TargetState] = [:]
     private(set) var chunks: [DelayIndexChunk] = []
+    /// The size of the largest delayed batch.
+    private(set) var maxBatchBytes = 0
     /// The log end offset.
     var end = Offset.zero
     private var recentBatches = RecentBatches()
@@ -85,6 +89,7 @@ package struct DelayLogState: Sendable {
 
     private mutating func record(_ delayHeader: DelayedBatchHeader, of target: DelayTarget, header: BatchHeader) {
         recentBatches.add(delayHeader, for: target)
+        maxBatchBytes = max(maxBatchBytes, header.byteCount)
         var chunk = DelayIndexChunk(
             lowest: DueKey(due: delayHeader.dueRange.lowerBound, offset: header.baseOffset.rawValue),
             highest: DueKey(due: delayHeader.dueRange.upperBound, offset: header.lastOffset.rawValue),

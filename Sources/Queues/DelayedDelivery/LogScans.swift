@@ -12,6 +12,9 @@ import Log
 import Records
 
 protocol LogScan: Sendable {
+    /// The memory to reserve while the scan runs.
+    var memoryBytes: Int { get }
+
     /// Performs one step and returns whether the scan is complete.
     mutating func advance(in log: PartitionLog) throws(LogReadError) -> Bool
 }
@@ -20,6 +23,8 @@ protocol LogScan: Sendable {
 struct StateLoadScan: LogScan {
     var state = DelayLogState()
     let end: Offset
+    /// Only control records are read.
+    let memoryBytes = 0
 
     mutating func advance(in log: PartitionLog) throws(LogReadError) -> Bool {
         let batches = try log.nextBatches(of: max(state.end, log.startOffset)..<max(end, log.startOffset))
@@ -61,11 +66,14 @@ struct DueRecordSearch: LogScan {
     private let filter: DelayFilter
     private var chunks: [DelayIndexChunk]
     private var isSorted = false
+    let memoryBytes: Int
 
     init(_ queries: [DelayTarget: DueRecordQuery], in state: DelayLogState, filter: DelayFilter = .all) {
         self.queries = queries
         self.filter = filter
         chunks = state.chunks
+        let entryCount = queries.values.reduce(0) { $0 + max(0, min($1.remaining, 2 * $1.found.capacity)) }
+        memoryBytes = state.maxBatchBytes + entryCount * MemoryLayout<DueEntry>.stride
     }
 
     mutating func advance(in log: PartitionLog) throws(LogReadError) -> Bool {
@@ -118,6 +126,8 @@ struct ReleaseBatchReader: LogScan {
     private let time: Timestamp
     /// Nil if a log repair has removed all the records.
     private(set) var batch: RecordBatch?
+    /// The release's own reservation covers the read.
+    let memoryBytes = 0
 
     init(_ release: Release, at time: Timestamp) {
         self.release = release
@@ -145,6 +155,8 @@ struct RecordPreviewScan: LogScan {
 
     let entries: [DueEntry]
     private(set) var previews: [(key: ByteSlice?, value: ByteSlice?)] = []
+
+    var memoryBytes: Int { Int(entries.map(\.size).max() ?? 0) }
 
     mutating func advance(in log: PartitionLog) throws(LogReadError) -> Bool {
         var cachedBatch: LoggedBatch?

@@ -33,12 +33,15 @@ package final class LoopDelays {
     let context: LoopContext
     private let loops: PerLoop<LoopDelays>
     package private(set) lazy var producerIds = ProducerIdManager(context.node, on: context.loop)
+    package private(set) lazy var steps = DelayStepQueue(on: context.loop)
     package var router: Router = { $3(.retry) }
     /// Nil except on the queue loop.
     private(set) var logs: DelayLogLeaders?
     var releasedCount = 0
     /// Days whose topic creation is in progress.
     private var daysBeingCreated: Set<DueDay> = []
+    /// Why the controller has just refused some of those topics.
+    private var refusals: [DueDay: String] = [:]
     private(set) var isClosed = false
 
     package init(_ context: LoopContext, among loops: PerLoop<LoopDelays>) {
@@ -46,6 +49,7 @@ package final class LoopDelays {
         self.loops = loops
         loops.set(self, in: context.loop)
         context.storeDelayed = { [unowned self] in store($0, within: $1, completion: $2) }
+        context.hasSeenDelayTopic = context.view.byId.values.contains { TopicName.day(ofDelayed: $0.name) != nil }
         if context.loop.index == context.node.environment.loops.count - 1 { logs = DelayLogLeaders(self) }
     }
 
@@ -59,7 +63,13 @@ package final class LoopDelays {
         return sample
     }
 
-    package func updateView() { logs?.updateView() }
+    package func updateView() {
+        let view = context.view
+        if view.changedTopicIds.contains(where: { TopicName.day(ofDelayed: view.topic($0)?.name ?? "") != nil }) {
+            context.hasSeenDelayTopic = true
+        }
+        logs?.updateView()
+    }
 
     package func close() {
         isClosed = true
@@ -69,10 +79,35 @@ package final class LoopDelays {
 
     // MARK: Sending requests
 
-    /// Stores a batch in its delay log, retrying until the timeout. Gives up earlier if the log refuses it, the node is
-    /// stopping, or a retry could create a duplicate. After a failure the batch may still be stored.
-    package func store(_ delayedBatch: DelayedBatch, within timeout: Duration, completion: @escaping (Bool) -> Void) {
-        store(delayedBatch, until: context.loop.now + timeout, backoff: LoopDelays.storeBackoff, completion: completion)
+    /// Stores batches in their delay logs, retrying until the timeout. Gives up earlier if a log refuses a batch, the node
+    /// is stopping, or a retry could create a duplicate.
+    package func store(
+        _ batches: [DelayedBatch], within timeout: Duration, completion: @escaping (DelayStoreResult) -> Void
+    ) {
+        store(all: batches, until: context.loop.now + timeout, backoff: LoopDelays.storeBackoff, completion: completion)
+    }
+
+    /// Waits until every day has its topic, so that a refusal leaves no record behind.
+    private func store(
+        all batches: [DelayedBatch], until deadline: Instant, backoff: Backoff,
+        completion: @escaping (DelayStoreResult) -> Void
+    ) {
+        let missingDays = batches.filter { location(of: $0) == nil }.map(\.day)
+        guard !missingDays.isEmpty else {
+            return gather(batches) { batch, done in
+                store(batch, until: deadline, backoff: LoopDelays.storeBackoff, completion: done)
+            } completion: { (areStored: [Bool]) in
+                completion(areStored.contains(false) ? .failed : .stored)
+            }
+        }
+        if let reason = missingDays.compactMap({ refusals[$0] }).first { return completion(.refused(reason: reason)) }
+        for day in missingDays { createTopic(day) }
+        var backoff = backoff
+        let retryTime = context.loop.now + backoff.next()
+        guard retryTime < deadline, !context.node.isStopping else { return completion(.failed) }
+        _ = context.loop.schedule(at: retryTime) { [self, backoff] in
+            store(all: batches, until: deadline, backoff: backoff, completion: completion)
+        }
     }
 
     private func store(
@@ -117,13 +152,18 @@ package final class LoopDelays {
             if let topic = (try? result.get())?.topics.first, topic.errorCode != .none,
                 topic.errorCode != .topicAlreadyExists
             {
+                let reason = topic.errorMessage ?? topic.errorCode.message
+                if topic.errorCode == .policyViolation {
+                    refusals[day] = "Records due on \(day.text) cannot be stored. \(reason)"
+                }
                 context.logger.warning(
                     "log", message: "cannot create the internal topic for delayed records",
-                    fields: [("topic", day.topic), ("reason", topic.errorMessage ?? topic.errorCode.message)],
+                    fields: [("topic", day.topic), ("reason", reason)],
                     atMostEvery: .seconds(10))
             }
             _ = context.loop.schedule(at: context.loop.now + .milliseconds(500)) { [self] in
                 daysBeingCreated.remove(day)
+                refusals[day] = nil
             }
         }
     }

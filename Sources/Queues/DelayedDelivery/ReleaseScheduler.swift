@@ -19,6 +19,8 @@ import ReplicaManagement
 final class ReleaseScheduler {
     /// Limits per release. A larger record gets a release of its own.
     private static let maxCount = 10_000
+    /// Lower, because the queue loop decodes these messages, and encodes them again for each queue.
+    private static let maxExchangeCount = 1000
     private static let maxBytes = 1 << 20
     /// Releases per log write.
     private static let maxReleasesPerWrite = 64
@@ -106,7 +108,8 @@ final class ReleaseScheduler {
         let topic = context.view.topic(target.id)?.configuration
         let queue = topic.flatMap { $0.queue.rejectsOnOverflow ? $0.queue : nil }
         let bytes = min(ReleaseScheduler.maxBytes, topic?.maxMessageBytes ?? .max, (queue?.maxBytes ?? .max) / 10)
-        return (max(1, min(ReleaseScheduler.maxCount, (queue?.maxRecords ?? .max) / 10)), bytes * 7 / 8)
+        let count = target.isExchange ? ReleaseScheduler.maxExchangeCount : ReleaseScheduler.maxCount
+        return (max(1, min(count, (queue?.maxRecords ?? .max) / 10)), bytes * 7 / 8)
     }
 
     /// The control records for completed releases. They wait up to a second to share another write.
@@ -155,14 +158,25 @@ final class ReleaseScheduler {
                 }
                 sendReady()
             }
-            log.runScan(
-                ReleaseBatchReader(release, at: max(context.node.wallClock, Timestamp(milliseconds: release.last.due)))
-            ) {
-                [log] reader in
-                guard let reader else { return finish(.retry) }
-                guard let batch = reader.batch else { return finish(.done) }
-                log.delays.release(batch, to: id, metadataOffset: metadataOffset, completion: finish)
+            let memory = ReleaseMemory(byteCount: byteCount, recordCount: Int(release.count))
+            log.reserveMemory(memory.peakBytes(isForExchange: id.isExchange)) { [self, context] grant in
+                guard let grant else { return }
+                deliver(release, to: id, metadataOffset: metadataOffset) { reply in
+                    context.memoryGrants.release(grant)
+                    finish(reply)
+                }
             }
+        }
+    }
+
+    private func deliver(
+        _ release: Release, to id: DelayTarget, metadataOffset: Offset, completion: @escaping (DelayReply) -> Void
+    ) {
+        let time = max(context.node.wallClock, Timestamp(milliseconds: release.last.due))
+        log.runScan(ReleaseBatchReader(release, at: time)) { [log] reader in
+            guard let reader else { return completion(.retry) }
+            guard let batch = reader.batch else { return completion(.done) }
+            log.delays.release(batch, to: id, metadataOffset: metadataOffset, completion: completion)
         }
     }
 

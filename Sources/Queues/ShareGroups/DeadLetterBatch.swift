@@ -11,7 +11,7 @@ import Records
 /// source log may block.
 struct DeadLetterBatch: Sendable {
     /// Size limit of a batch with several records, even if the topic allows more.
-    private static let maxBytes = 1 << 20
+    static let maxBytes = 1 << 20
     /// Bytes reserved for the batch header.
     private static let overhead = 100
 
@@ -38,11 +38,16 @@ struct DeadLetterBatch: Sendable {
         /// Nil if none of the offsets has a record.
         var records: RecordsField?
         var count: Int
+        var byteCount: Int
         /// The last source offset that this batch covers.
         var last: Int64
         /// The first record whose content was left out because it exceeds the topic's size limit.
         var omitted: Int64?
     }
+
+    /// An offset that was never delivered may be a transaction marker or an aborted record.
+    private var mayLackRecord: Bool { deliveryCount == 0 }
+    var readsLog: Bool { copiesRecords || mayLackRecord }
 
     @Sendable
     func encoded() -> Result<Encoded, StorageError> {
@@ -60,14 +65,16 @@ struct DeadLetterBatch: Sendable {
         var builder = RecordBatchBuilder()
         var omitted: Int64?
         var count = 0
-        // An offset that was never delivered may be a transaction marker or an aborted record.
-        let mayLackRecord = deliveryCount == 0
         var last = range.lowerBound
         var next = range.lowerBound
         var contents: [Int64: Content] = [:]
         var readEnd = range.lowerBound
         while next <= range.upperBound {
-            if copiesRecords || mayLackRecord, next >= readEnd { (contents, readEnd) = try read(from: next) }
+            if readsLog, next >= readEnd {
+                // Memory is reserved for one read. Offsets below the log start need none.
+                guard next <= max(range.lowerBound, log.startOffset.rawValue) else { break }
+                (contents, readEnd) = try read(from: next)
+            }
             guard contents[next] != nil || !mayLackRecord else {
                 last = next
                 next += 1
@@ -90,8 +97,11 @@ struct DeadLetterBatch: Sendable {
             next += 1
             count += 1
         }
+        let byteCount = builder.byteCount
         let records = count == 0 ? nil : RecordsField.bytes((try? builder.finish()) ?? .empty)
-        return Encoded(records: records, count: count, last: last, omitted: omitted.flatMap { $0 <= last ? $0 : nil })
+        return Encoded(
+            records: records, count: count, byteCount: byteCount, last: last,
+            omitted: omitted.flatMap { $0 <= last ? $0 : nil })
     }
 
     /// Reads the batches from `offset` on, and returns their records and end offset. Deleted and damaged records are
@@ -113,6 +123,7 @@ struct DeadLetterBatch: Sendable {
         }
         var contents: [Int64: Content] = [:]
         let end = batches.last?.header.nextOffset ?? Offset(limit)
+        var byteCount = 0
         let mayBeAborted = isReadCommitted && batches.contains(where: \.header.isTransactional)
         let aborted = mayBeAborted ? try log.abortedTransactions(in: Offset(offset)..<end) : []
         for batch in batches where !batch.isSkipped(by: aborted) {
@@ -124,7 +135,10 @@ struct DeadLetterBatch: Sendable {
             }
             guard var reader = try? RecordReader(content, maxDecompressedBytes: .max) else { continue }
             while let record = try? reader.next() {
-                guard range.contains(record.offset.rawValue) else { continue }
+                guard (offset..<limit).contains(record.offset.rawValue) else { continue }
+                // Compressed records can be far larger than their batches.
+                guard byteCount < DeadLetterBatch.maxBytes else { return (contents, record.offset.rawValue) }
+                byteCount += (record.key?.count ?? 0) + (record.value?.count ?? 0) + record.headerBytes.count
                 contents[record.offset.rawValue] = Content(
                     key: record.key, value: record.value, headers: record.headers.map(withoutTtl))
             }

@@ -22,6 +22,8 @@ import ReplicaManagement
 final class DeadLetterWriter {
     /// The maximum number of records per request.
     private static let maxCount = 500
+    /// The approximate memory for a dead letter without content.
+    private static let bytesPerReference = 1024
     /// The group setting that names the dead-letter topic.
     static let topicSetting = GroupKeys.errorsDeadletterqueueTopicName.name
 
@@ -61,15 +63,31 @@ final class DeadLetterWriter {
             groupId: partition.group.id, deliveryCount: next.deliveryCount, cause: next.cause,
             copiesRecords: settings.copiesRecords, isReadCommitted: settings.isReadCommitted,
             maxBytes: destination.topic.configuration.maxMessageBytes, time: context.node.wallClock)
+        let start = { [self, partition] (grant: MemoryGrant) in
+            if !partition.isClosed { write(batch, to: destination, grant: grant) }
+        }
+        guard batch.readsLog else {
+            return context.memoryGrants.reserve(
+                next.range.count * DeadLetterWriter.bytesPerReference, for: .deadLetters, start: start)
+        }
+        // The records that were read, and the new batch, whose buffer grows by doubling.
+        partition.reserveMemory(
+            forReadAt: Offset(next.range.lowerBound), maxBytes: DeadLetterBatch.maxBytes, copies: 3, use: .deadLetters,
+            start: start)
+    }
+
+    private func write(_ batch: DeadLetterBatch, to destination: Destination, grant: MemoryGrant) {
         partition.runOnPool(batch.encoded) { encoded in
+            // The request may hold a second copy.
+            self.context.memoryGrants.release(grant, keeping: 2 * ((try? encoded.get().byteCount) ?? 0))
             switch encoded {
             case .success(let encoded):
                 if let offset = encoded.omitted { self.logOmission(offset, topic: destination.topic.name) }
-                let range = next.range.lowerBound...encoded.last
+                let range = batch.range.lowerBound...encoded.last
                 guard let records = encoded.records else {
                     return self.finish(.none, range: range, count: 0, topic: destination.topic.name)
                 }
-                self.send(records, for: range, count: encoded.count, to: destination)
+                self.send(records, for: range, count: encoded.count, to: destination, grant: grant)
             case .failure(let error): self.retry("\(error)")
             }
         }
@@ -161,7 +179,10 @@ final class DeadLetterWriter {
         }
     }
 
-    private func send(_ records: RecordsField, for range: ClosedRange<Int64>, count: Int, to destination: Destination) {
+    private func send(
+        _ records: RecordsField, for range: ClosedRange<Int64>, count: Int, to destination: Destination,
+        grant: MemoryGrant
+    ) {
         let request = ProduceRequest {
             $0.acks = -1
             $0.timeoutMs = 30_000
@@ -180,6 +201,7 @@ final class DeadLetterWriter {
         }
         context.peers.send(destination.leader, request: request, lane: .deadLetters, timeout: .seconds(40)) {
             [self, partition] response in
+            context.memoryGrants.release(grant)
             guard !partition.isClosed else { return }
             let written = response?.responses.first?.partitionResponses.first
             finish(written?.errorCode ?? .requestTimedOut, range: range, count: count, topic: destination.topic.name)

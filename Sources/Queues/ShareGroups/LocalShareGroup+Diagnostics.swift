@@ -27,7 +27,7 @@ extension LocalShareGroup {
             let name = "\(partition.replica.id)"
             let counts = window.counts
             let numbers: [Int64] = [
-                window.startOffset, window.endOffset - Int64(counts.undelivered),
+                window.startOffset, window.endOffset - Int64(counts.undelivered) + partition.gapCount,
                 partition.replica.highWatermark.rawValue,
                 Int64(counts.acquired),
                 Int64(counts.available), Int64(counts.delayed), Int64(counts.archiving), Int64(counts.complete),

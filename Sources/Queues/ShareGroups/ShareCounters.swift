@@ -1,8 +1,7 @@
 // Collects one event loop's share group metrics: counters, and record counts by group, topic and state.
 //
-// `window` holds a share partition's per-record states. Its `backlogStart` is a virtual offset whose distance to the
-// readable end is the number of waiting records. Archiving records are waiting to be dead-lettered. Stalls are share
-// coordinator calls that have not succeeded yet.
+// `window` holds a share partition's per-record states. Archiving records are waiting to be dead-lettered. Stalls are
+// share coordinator calls that have not succeeded yet.
 
 import Basics
 import DataPath
@@ -58,7 +57,7 @@ extension LocalShareGroup {
             ]
             sample.records.merge(records, uniquingKeysWith: +)
             if partition.isActive {
-                sample.waitingCount += Int(max(0, partition.readableEnd.rawValue - partition.window.backlogStart))
+                sample.waitingCount += partition.waitingCount
             }
             sample.nextAttemptDelay = max(sample.nextAttemptDelay, partition.nextAttemptDelay)
             if partition.deadLetters.isFailing { sample.unwrittenDeadLetterCount += counts.archiving }

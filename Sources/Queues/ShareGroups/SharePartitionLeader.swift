@@ -91,6 +91,8 @@ final class SharePartitionLeader {
     /// The error from the last `readTraits` call, kept for 10 seconds or until a fetch reports it.
     var traitsError: ErrorCode?
     var sparseBatches = SparseBatches()
+    /// Created when a queue is first counted.
+    var gaps: BacklogGaps?
 
     private static let loadBackoff = Backoff(fixed: .milliseconds(100))
     private static let confirmationTime = Duration.seconds(1)
@@ -541,6 +543,7 @@ final class SharePartitionLeader {
     func close() {
         guard !isClosed else { return }
         state = .closed
+        gaps = nil
         cursor?.onChange()
         retention?.close()
         group.localGroups.preloader.finishLoading(stateKey)

@@ -11,7 +11,7 @@ package import Records
 /// One read of record attributes. It may run on any thread.
 package struct TraitReader: Sendable {
     package static let maxRecords = 2000
-    private static let maxBytes = 4 << 20
+    package static let maxBytes = 4 << 20
 
     package enum Failure: Error {
         case log(LogReadError)

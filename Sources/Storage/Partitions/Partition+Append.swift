@@ -194,6 +194,9 @@ extension Partition {
     ) -> Bool {
         do {
             try log.write(&plan)
+            for index in requests.indices where requests[index].batch.header.leavesOffsetGaps {
+                gapsEnd.store(plan.endOffset.rawValue, ordering: .releasing)
+            }
             return true
         } catch {
             log.rollBack(plan)

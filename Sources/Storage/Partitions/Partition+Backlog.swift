@@ -31,8 +31,8 @@ package struct BacklogRules: Hashable, Sendable {
 /// One share group's consumption progress.
 package struct GroupProgress: Hashable, Sendable {
     /// A virtual offset: the log end offset minus this value is the number of waiting records. It is the group's start
-    /// offset plus the number of later records that are acquired, finished or being dead-lettered, so it need not be
-    /// the offset of a waiting record.
+    /// offset plus the number of later offsets that are empty, acquired, finished or being dead-lettered, so it need
+    /// not be the offset of a waiting record.
     package var virtualBacklogStart = Offset.zero
     /// The log position of that virtual offset, from which the backlog's size in bytes is estimated. Set only if the
     /// topic has a byte limit.
@@ -148,6 +148,13 @@ extension Partition {
     /// No record at or above this offset has a `martlet-ttl` header. A leader knows this only for the records it
     /// appended itself.
     package var ttlHeadersEnd: Offset { Offset(ttlEnd.load(ordering: .acquiring)) }
+
+    /// The end of the last append by this process that left offsets without a deliverable record.
+    package var offsetGapsEnd: Offset { Offset(gapsEnd.load(ordering: .acquiring)) }
+}
+
+extension BatchHeader {
+    var leavesOffsetGaps: Bool { isControl || recordCount <= lastOffsetDelta }
 }
 
 /// Applies the queue limits to the batches that are written together in one append. An empty queue accepts any batch

@@ -12,19 +12,26 @@
 package import Basics
 import Bytes
 package import Environment
-import Log
+package import Log
 import Records
 import Synchronization
 
 package final class DeduplicationRules: Sendable {
     /// The deduplication window, in milliseconds.
     let window: Int64
+    let memory: DeduplicationMemory
     let environment: Environment
+    let logger: Logger
     let time: @Sendable () -> Timestamp
 
-    package init(window: Int64, environment: Environment, time: @escaping @Sendable () -> Timestamp) {
+    package init(
+        window: Int64, memory: DeduplicationMemory, environment: Environment, logger: Logger,
+        time: @escaping @Sendable () -> Timestamp
+    ) {
         self.window = window
+        self.memory = memory
         self.environment = environment
+        self.logger = logger
         self.time = time
     }
 }
@@ -47,7 +54,7 @@ extension Partition {
     ) {
         let filter = deduplication.withLock { ids in
             if let existing = ids.filter, existing.epoch == epoch { return existing }
-            let created = Deduplicator(rules, epoch: epoch)
+            let created = Deduplicator(rules, epoch: epoch, topic: id.topic, traffic: traffic)
             ids.filter = created
             return created
         }
@@ -99,12 +106,21 @@ final class Deduplicator: Sendable {
     /// The index and the time of the previous `filter` call, which is the arrival time of the batches not yet indexed.
     private let state: Mutex<(index: DeduplicationIndex, lastTurn: Timestamp?)>
 
-    init(_ rules: DeduplicationRules, epoch: LeaderEpoch) {
+    init(_ rules: DeduplicationRules, epoch: LeaderEpoch, topic: String, traffic: TopicTraffic) {
         var random = RandomSourceGenerator(rules.environment.random)
         self.rules = rules
         self.epoch = epoch
-        state = Mutex(
-            (DeduplicationIndex(window: rules.window, hash: SipHash(key: (random.next(), random.next()))), nil))
+        let ids = DeduplicationTable(topic: topic, window: rules.window, memory: rules.memory) { count in
+            traffic.recordEvicted(ids: count)
+            rules.logger.warning(
+                "log",
+                message: """
+                    forgetting deduplication IDs early, so duplicates may be stored; shorten martlet.dedup.window.ms, \
+                    raise martlet.memory.budget.bytes, or add partitions if one has a million IDs
+                    """,
+                fields: [("topic", topic)], atMostEvery: .seconds(60))
+        }
+        state = Mutex((DeduplicationIndex(ids: ids, hash: SipHash(key: (random.next(), random.next()))), nil))
     }
 
     func filter(_ requests: [AppendRequest], log: PartitionLog, traffic: TopicTraffic) -> FilterResult {
@@ -115,7 +131,6 @@ final class Deduplicator: Sendable {
                 return FilterResult(rejected: requests.map { ($0, .storage(error)) })
             }
             let now = rules.time()
-            traffic.recordEvicted(ids: exchange(&state.index.evictedCount, with: 0))
             state.lastTurn = now
             var result = FilterResult()
             var ids = Set<SipHash.Digest>()
@@ -158,7 +173,7 @@ final class Deduplicator: Sendable {
                 number += 1
                 guard let digest = index.digest(of: record) else { return true }
                 mustDefer = mustDefer || precedingIds.contains(digest)
-                let status = index.find(digest, at: now)
+                let status = index.ids.find(digest, at: now)
                 if case .open(let owner) = status, !header.isTransactional || owner != header.producerId {
                     conflictsWithTransaction = true
                 }

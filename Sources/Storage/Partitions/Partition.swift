@@ -50,14 +50,16 @@ package final class Partition: Sendable {
     /// Called when records wait for a sync, on any thread. It must not block.
     let onSyncDue: @Sendable (Partition) -> Void
     let state: Mutex<State>
-    /// Deduplication state. The first append in each leader epoch creates the filter. No other lock is taken inside
-    /// this one.
+    /// Deduplication state. The first append in each leader epoch creates the filter. Only the locks of the memory
+    /// budget and its ID tables are taken inside this one.
     let deduplication = Mutex<(rules: DeduplicationRules?, filter: Deduplicator?)>((nil, nil))
     /// The high watermark, for lock-free reads. Always between the log start and log end offsets.
     let atomicHighWatermark: Atomic<Int64>
     /// No record at or above this offset has a `martlet-ttl` header. Only the append lane's holder updates it, before
     /// publishing the records.
     let ttlEnd = Atomic<Int64>(0)
+    /// See `offsetGapsEnd`. Updated like `ttlEnd`.
+    let gapsEnd = Atomic<Int64>(0)
     /// Whether a producer has sent a record with the header `martlet-ttl` to this process.
     package let hasSeenTtl = Atomic(false)
     /// Whether this process has appended a batch that was empty because all its records were delayed or duplicates.

@@ -35,7 +35,7 @@ struct ResolvedQueue {
         [
             ("ready", report?.readyCount.map(Int64.init) ?? definition?["messages_ready"]?.integer),
             ("unacked", report?.records.map { Int64($0.acquired) } ?? definition?["messages_unacknowledged"]?.integer),
-            ("delayed", report?.records.map { Int64($0.delayed) }), ("dead", report?.deadLetterCount),
+            ("delayed", report?.delayedCount.map(Int64.init)), ("dead", report?.deadLetterCount),
         ]
     }
 

@@ -31,8 +31,9 @@ package enum QueueCommand {
     ]
     private static let statesHelp = """
         READY messages are waiting for a consumer, UNACKED messages are delivered but not yet acknowledged,
-        DELAYED messages are waiting for a retry, and DEAD messages are in the dead-letter queue. Showing
-        consumers, queue types, temporary queues and streams requires DESCRIBE_CONFIGS on the cluster.
+        DELAYED messages are waiting for their delivery time or a retry, and DEAD messages are in the
+        dead-letter queue. Showing consumers, queue types, temporary queues and streams requires
+        DESCRIBE_CONFIGS on the cluster.
         """
 
     private static let list = CommandSpec(
@@ -85,7 +86,8 @@ package enum QueueCommand {
         details:
             """
             Unacknowledged messages are kept in AMQP queues, but deleted from queues created with\nmartlet queue \
-            create. Dead letters are kept.
+            create. Dead letters are kept. Delayed messages are canceled, except those
+            that still wait in an x-delayed-message exchange.
             """,
         options: [CommandSpec.virtualHostOption, CommandSpec.yesOption],
         examples: [("martlet queue purge jobs -y", "empty the queue")], run: runPurge)
@@ -237,9 +239,16 @@ package enum QueueCommand {
         let totalCount = queue.report?.records.map { "\($0.undelivered + $0.available + $0.acquired + $0.delayed)" }
         let keepsUnacked = if case .bool(true) = queue.definition?["declared_by_amqp"] { true } else { false }
         let count = (keepsUnacked ? queue.definition?["messages_ready"]?.text : totalCount) ?? "all"
-        let extent = keepsUnacked ? "" : ", including unacked messages"
+        let scheduledCount = queue.report?.scheduledCount ?? 0
+        let extent =
+            (keepsUnacked ? "" : ", including unacked messages")
+            + (scheduledCount > 0 ? ", and cancel \(scheduledCount) delayed messages" : "")
         try arguments.confirm(
             "Delete \(count) messages from queue \(queue.name.printable)\(arguments.virtualHostSuffix)\(extent)?")
+        // Cancel first, so that a message that becomes due meanwhile is purged.
+        if let topic = queue.backingTopic?.name {
+            cancelDelayed(of: topic, knownCount: scheduledCount, session: session)
+        }
         if !keepsUnacked, let topic = queue.backingTopic?.name {
             let all = [(TopicPartition(topic, 0), Offset(-1))]
             let outcomes: [OffsetLookupResult] = try session.admin { $0.deleteRecords(all, completion: $1) }
@@ -248,6 +257,18 @@ package enum QueueCommand {
             try session.sendManagementRequest(.delete, path: queue.managementPath + ["contents"])
         }
         session.printDiagnostic("deleted \(count) messages from queue \(queue.name.printable)")
+    }
+
+    /// Only warns on failure: canceling needs DELETE on the topic, which purging an AMQP queue does not.
+    private static func cancelDelayed(of topic: String, knownCount: Int, session: Session) {
+        let result: DelayedRecords? = try? session.admin {
+            $0.cancelDelayedRecords(of: topic, selector: .all, completion: $1)
+        }
+        if let count = result?.cancelledCount, count > 0 {
+            session.printDiagnostic("canceled \(count) delayed messages")
+        }
+        guard !(result?.isComplete ?? (knownCount == 0)) else { return }
+        session.printDiagnostic("delayed messages may remain; cancel them with martlet scheduled cancel \(topic) --all")
     }
 
     @Sendable private static func runDelete(_ arguments: Arguments) throws {

@@ -14,9 +14,13 @@ package struct QueueReport: Sendable {
     package private(set) var deadLetterTopic: String?
     /// The number of dead letters not yet redriven. Nil if the queue keeps none.
     package private(set) var deadLetterCount: Int64?
+    /// Messages that were published with a delay and are not due yet.
+    package private(set) var scheduledCount = 0
 
     package var name: String { QueueReport.name(ofTopic: topic) }
     package var readyCount: Int? { records.map { $0.undelivered + $0.available } }
+    /// Messages that wait for a retry or for their delivery time.
+    package var delayedCount: Int? { records.map { $0.delayed + scheduledCount } }
 
     package static func name(ofTopic topic: String) -> String {
         topic.hasPrefix(prefix) ? String(topic.dropFirst(prefix.count)) : topic
@@ -57,7 +61,27 @@ package struct QueueReport: Sendable {
                     deadLetterCount: topic.flatMap { dead[$0] })
             }
         }
+        let scheduled = scheduledCounts(of: queues.map(\.name), client: client)
+        for index in reports.indices { reports[index].scheduledCount = scheduled[reports[index].topic] ?? 0 }
         return reports
+    }
+
+    /// Counting all topics at once needs DESCRIBE on the cluster, and counting one needs READ on the topic. The result
+    /// omits the counts that the user may not see.
+    private static func scheduledCounts(of topics: [String], client: some BlockingClient) -> [String: Int] {
+        var counts: [String: Int] = [:]
+        // Nil stands for all topics.
+        let scopes: [String?] = topics.count > 1 ? [nil] + topics : topics.flatMap { [$0, nil] }
+        for scope in scopes {
+            do throws(ClientError) {
+                let found: DelayedRecords = try client.perform { $0.delayedRecords(of: scope, completion: $1) }
+                counts.merge(found.counts) { $1 }
+                if scope == nil || topics.count == 1 { break }
+            } catch {
+                if !error.isAuthorizationFailure { break }
+            }
+        }
+        return counts
     }
 
     private static func records(of queues: [TopicInfo], client: some BlockingClient) throws(ClientError) -> [String:

@@ -73,6 +73,13 @@ private struct MetricCheck: Sendable {
                 """,
             applies: { $0 >= 60 }),
         MetricCheck(
+            metric: "martlet_dedup_incomplete_seconds", severity: .warning, kind: "forgotten-ids",
+            text: "has forgotten deduplication IDs of topic {topic} early, so duplicates may be stored",
+            remedy: """
+                shorten martlet.dedup.window.ms, raise martlet.memory.budget.bytes, or add partitions if one has a \
+                million IDs
+                """),
+        MetricCheck(
             metric: "martlet_bucket_problem_seconds", severity: .degraded, kind: "bucket",
             text: "has a tiered storage problem: {cause}", remedy: "{remedy}",
             // Allow time for a failed request to be retried.

@@ -27,7 +27,10 @@ extension CreateTopicsRequest: ControllerRequest {
     package func handle(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
         driver.submitClientRequest(
             by: requester, refusingFrom: 6,
-            decide: { $0.createTopics(self, replicaLimits: driver.replicaLimits, quota: $1) },
+            decide: {
+                $0.createTopics(
+                    self, replicaLimits: driver.replicaLimits, wallClock: driver.environment.clock.wallClock, quota: $1)
+            },
             completion: completion)
     }
 

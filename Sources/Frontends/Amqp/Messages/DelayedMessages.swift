@@ -18,11 +18,16 @@ import MetadataService
 import Records
 
 final class DelayedMessages {
-    private static let headerName = "amqp-wait"
+    static let headerName = "amqp-wait"
     /// Messages are added to a delayed batch until it reaches this size.
     private static let targetBatchBytes = 1 << 20
-    /// The number of queues that due messages are appended to concurrently.
-    private static let maxConcurrentAppends = 16
+    /// A release that is not retried for this long has moved to another leader.
+    private static let progressLifetime = Duration.seconds(300)
+
+    private struct ReleaseId: Hashable {
+        var producerId: Int64
+        var sequence: Int32
+    }
 
     private typealias Item = (message: Message, due: Timestamp, wait: ByteSlice, completion: (PublishOutcome) -> Void)
 
@@ -31,6 +36,8 @@ final class DelayedMessages {
     private var waiting: [Uuid: Deque<Item>] = [:]
     private var producerId: Int64?
     private var sequence: Int32 = 0
+    private var unfinishedReleases: [ReleaseId: DelayedFanout.Progress] = [:]
+    private var isSweepScheduled = false
 
     init(_ engine: AmqpEngine) { self.engine = engine }
 
@@ -66,7 +73,7 @@ final class DelayedMessages {
                 producerId = producerId ?? allocatedId
                 guard !engine.isClosed else { return }
                 if producerId == nil {
-                    finish([], of: id, isStored: false)
+                    finish([], of: id, result: .failed)
                 } else {
                     send(id)
                 }
@@ -93,16 +100,17 @@ final class DelayedMessages {
         let delayedBatch = DelayedBatch(
             builder.finishUncompressed(), for: DelayTarget(exchange: id), metadataOffset: engine.table.endOffset,
             sentAt: engine.node.wallClock)
-        engine.delays.store(delayedBatch, within: QueueHandle.timeout) { [self, engine] in
-            if !engine.isClosed { finish(items, of: id, isStored: $0) }
+        engine.delays.store([delayedBatch], within: QueueHandle.timeout) { [self, engine] in
+            if !engine.isClosed { finish(items, of: id, result: $0) }
         }
     }
 
     /// A failure also fails the messages queued behind `items`, since each batch would wait for the same timeout.
-    private func finish(_ items: [Item], of id: Uuid, isStored: Bool) {
-        let failed = isStored ? [] : Array(waiting[id] ?? [])
+    /// A refusal affects only their due day.
+    private func finish(_ items: [Item], of id: Uuid, result: DelayStoreResult) {
+        let isStored = result == .stored
+        let failed = result == .failed ? Array(waiting.updateValue([], forKey: id) ?? []) : []
         if !isStored {
-            waiting[id] = []
             engine.logger.warning(
                 "connection",
                 message:
@@ -113,84 +121,37 @@ final class DelayedMessages {
                 atMostEvery: .seconds(10))
         }
         for item in items + failed { item.completion(isStored ? .stored : .failed) }
-        send(id)
+        // A refusal can be immediate, so calling `send` directly could recurse once for each waiting message.
+        if isStored { send(id) } else { engine.after(.zero) { self.send(id) } }
         engine.wake()
     }
 
     // MARK: Routing
 
     /// Makes one attempt to route due messages to their queues, once this broker's metadata has reached
-    /// `metadataOffset`. Unroutable messages and those of a deleted exchange are dropped. Temporary queues come last,
-    /// and their failures are ignored.
+    /// `metadataOffset`.
     func route(_ batch: RecordBatch, of id: Uuid, metadataOffset: Offset, completion: @escaping (DelayReply) -> Void) {
-        guard !engine.isClosed, engine.hasControllerSession, engine.table.endOffset >= metadataOffset,
-            var reader = try? RecordReader(batch, maxDecompressedBytes: .max)
-        else {
+        guard !engine.isClosed, engine.hasControllerSession, engine.table.endOffset >= metadataOffset else {
             return completion(.retry)
         }
-        var copies: [Uuid: (queue: QueueDefinition, messages: [Message])] = [:]
-        while let record = try? reader.next() {
-            let message = Message.of(record, in: "")
-            for queue in queues(
-                for: message, routingHeader: record.header(DelayedMessages.headerName) ?? .empty, of: id)
-            {
-                copies[queue.id, default: (queue, [])].messages.append(message)
-            }
+        let release = ReleaseId(producerId: batch.header.producerId, sequence: batch.header.baseSequence)
+        let progress = unfinishedReleases[release] ?? DelayedFanout.Progress(at: engine.loop.now)
+        unfinishedReleases[release] = progress
+        scheduleSweep()
+        let fanout = DelayedFanout(batch, exchangeId: id, progress: progress, engine: engine) { [self] reply in
+            if reply == .done { unfinishedReleases[release] = nil }
+            completion(reply)
         }
-        let all = copies.values.sorted { $0.queue.id < $1.queue.id }
-        append(all.filter { $0.queue.temporaryHome == nil }[...], like: batch.header) { [engine] isDone in
-            guard isDone, !engine.isClosed else { return completion(.retry) }
-            let temporary = all.filter { $0.queue.temporaryHome != nil }
-            var remaining = temporary.reduce(0) { $0 + $1.messages.count }
-            guard remaining > 0 else { return completion(.done) }
-            for (queue, messages) in temporary {
-                for message in messages {
-                    engine.publish(message, to: [queue]) { _ in
-                        remaining -= 1
-                        if remaining == 0 { completion(.done) }
-                    }
-                }
-            }
-        }
+        fanout.scheduleStep()
     }
 
-    private func queues(for message: Message, routingHeader: ByteSlice, of id: Uuid) -> [QueueDefinition] {
-        var reader = FieldReader(routingHeader)
-        var names: [ShortString] = []
-        while !reader.isAtEnd, let name = try? reader.shortString() { names.append(name) }
-        guard names.count > 2, let virtualHost = engine.table.hosts[names[0]],
-            virtualHost.exchanges[names[1]]?.id == id,
-            let properties = try? Properties(message.properties)
-        else { return [] }
-        return virtualHost.route(
-            from: names[1], keys: Array(names[2...]), properties: properties, steps: &engine.routingSteps
-        ).queues
-    }
-
-    /// Appends to every queue, even if some fail, and reports whether all succeeded.
-    private func append(
-        _ copies: ArraySlice<(queue: QueueDefinition, messages: [Message])>, like header: BatchHeader,
-        completion: @escaping (Bool) -> Void
-    ) {
-        guard !copies.isEmpty, !engine.isClosed else { return completion(copies.isEmpty) }
-        let next = copies.prefix(DelayedMessages.maxConcurrentAppends)
-        gather(next) { copy, done in
-            let (queue, messages) = copy
-            var builder = RecordBatchBuilder(capacity: messages.reduce(0) { $0 + $1.memoryBytes })
-            builder.producerId = header.producerId
-            builder.producerEpoch = 0
-            builder.baseSequence = header.baseSequence
-            for message in messages {
-                message.append(to: &builder, at: header.baseTimestamp, adding: Message.headers(for: queue))
-            }
-            engine.delays.release(
-                builder.finishUncompressed(), to: DelayTarget(queue.id, partition: 0), metadataOffset: .zero,
-                completion: done)
-        } completion: { [self, engine] (replies: [DelayReply]) in
-            let areDone = replies.allSatisfy { $0 == .done }
-            engine.loop.runNext {
-                self.append(copies.dropFirst(next.count), like: header) { completion($0 && areDone) }
-            }
+    private func scheduleSweep() {
+        guard !unfinishedReleases.isEmpty, !exchange(&isSweepScheduled, with: true) else { return }
+        engine.after(DelayedMessages.progressLifetime) { [self] in
+            isSweepScheduled = false
+            let now = engine.loop.now
+            unfinishedReleases = unfinishedReleases.filter { now - $1.lastUsed < DelayedMessages.progressLifetime }
+            scheduleSweep()
         }
     }
 }

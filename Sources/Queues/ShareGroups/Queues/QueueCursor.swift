@@ -58,9 +58,8 @@ package final class QueueCursor {
 
     /// The end offset of the deliverable records.
     package var end: Int64 { partition.readableEnd.rawValue }
-    /// The number of waiting records, including any in retry backoff. `backlogStart` is a virtual offset, not a
-    /// position in the log.
-    package var readyCount: Int { Int(max(0, end - partition.window.backlogStart)) }
+    /// The number of waiting records, including any in retry backoff.
+    package var readyCount: Int { partition.waitingCount }
     package var firstReady: Int64? {
         let first = partition.window.firstReady
         return first < end ? first : nil
@@ -158,7 +157,7 @@ extension LocalShareGroups {
             return (Int(max(0, replica.highWatermark - replica.log.startOffset)), 0, members)
         }
         return (
-            Int(max(0, partition.readableEnd.rawValue - partition.window.backlogStart)),
+            partition.waitingCount,
             partition.window.counts.acquired, members
         )
     }

@@ -35,11 +35,6 @@ final class QueueRetention {
     /// The offset range whose size was last measured.
     private var measured: Range<Offset>?
     private var isMeasuring = false
-    /// Ascending ranges below `scannedEnd` without deliverable records. Ranges among dropped records are removed.
-    private var skippedRanges: ArraySlice<Range<Int64>> = []
-    private var skippedCount: Int64 = 0
-    private var scannedEnd: Int64 = 0
-    private var isScanning = false
     private var isClosed = false
 
     init(_ partition: SharePartitionLeader) { self.partition = partition }
@@ -56,10 +51,10 @@ final class QueueRetention {
 
     /// Call after the share partition or the log has changed.
     func update() {
-        if !queue.rejectsOnOverflow, let maximum = queue.maxRecords { dropOldest(keeping: Int64(maximum)) }
+        if !queue.rejectsOnOverflow, let maximum = queue.maxRecords { partition.dropOldest(keeping: maximum) }
         if queue.maxBytes != nil { measure() }
         if queue.isQueue { recordCompletion() }
-        progress.virtualBacklogStart = Offset(partition.window.backlogStart)
+        progress.virtualBacklogStart = Offset(partition.window.backlogStart + partition.gapCount)
         report()
         scheduleTimer()
     }
@@ -75,54 +70,6 @@ final class QueueRetention {
         timer.cancel()
         sampleTimer.cancel()
         partition.replica.report(nil, of: partition.group.id, in: partition.leaderEpoch)
-    }
-
-    // MARK: Record limit
-
-    /// Transaction markers and aborted records occupy offsets, but do not count toward the limit.
-    private func dropOldest(keeping maximum: Int64) {
-        let backlogStart = partition.window.backlogStart
-        let end = partition.readableEnd.rawValue
-        guard end - backlogStart > maximum else { return }
-        while let first = skippedRanges.first, first.upperBound <= backlogStart { removeFirstSkippedRange() }
-        guard scan(max(scannedEnd, backlogStart), upTo: end) else { return }
-        while let first = skippedRanges.first, first.lowerBound < end - maximum - skippedCount {
-            removeFirstSkippedRange()
-        }
-        partition.window.dropOldest(until: end - maximum - skippedCount)
-    }
-
-    private func removeFirstSkippedRange() { skippedCount -= Int64(skippedRanges.removeFirst().count) }
-
-    /// Scans batch headers for `skippedRanges`. Returns false if it has not reached `end`; it then resumes with another
-    /// update.
-    private func scan(_ first: Int64, upTo end: Int64) -> Bool {
-        guard first < end else { return true }
-        guard !isScanning else { return false }
-        let resume = { [self, partition] in
-            isScanning = false
-            partition.update()
-        }
-        let budget = ShareBudget(records: 10_000, bytes: 4 << 20, batchSize: 1, isExact: false)
-        do throws(ShareReadError) {
-            let batches = try partition.describe(
-                partition.read(
-                    from: Offset(first), limit: Offset(end), maxRecords: budget.records, maxBytes: budget.bytes))
-            for batch in batches where batch.isSkipped {
-                skippedRanges.append(max(first, batch.first)..<batch.last + 1)
-                skippedCount += batch.last + 1 - max(first, batch.first)
-            }
-            scannedEnd = batches.last.map { $0.last + 1 } ?? end
-            isScanning = scannedEnd < end
-            if isScanning { _ = partition.loop.schedule(at: now, action: resume) }
-        } catch {
-            isScanning = true
-            switch error {
-            case .needsDisk(let offset): partition.load(from: offset, budget: budget, completion: resume)
-            case .failed: _ = partition.loop.schedule(at: now + QueueRetention.checkInterval, action: resume)
-            }
-        }
-        return !isScanning
     }
 
     // MARK: Byte limit

@@ -53,7 +53,7 @@ extension SharePartitionLeader {
         let reader = TraitReader(
             log: replica.log, range: Offset(next)..<limit, maxRecords: min(count, TraitReader.maxRecords),
             isReadCommitted: group.settings.isReadCommitted, ttl: ttl)
-        runOnPool(reader.read) { [self] found in
+        runTraitRead(at: Offset(next), work: reader.read) { [self] found in
             if case .failure(.log(.storage(.notDownloaded))) = found {
                 _ = loop.schedule(at: loop.now + LoopContext.remoteRetryDelay) { [self] in
                     isReadingTraits = false
@@ -82,6 +82,7 @@ extension SharePartitionLeader {
         // Reclamation and compaction can leave gaps of millions of offsets.
         let gapEnd = found.records.first?.offset ?? found.last + 1
         if gapEnd - first > TraitReader.maxRecords { window.skipGap(first...gapEnd - 1) }
+        defer { gaps?.recheck(below: found.last + 1) }
         if let next = window.nextTraitReadOffset, first <= next { window.add(found.records, through: found.last) }
         guard first <= window.expiryScanEnd else { return }
         var moment = moment

@@ -5,7 +5,7 @@
 // The ID of a transactional record takes effect when the transaction commits.
 //
 // The leader's `Deduplicator` updates and queries the index before each append. An ID is remembered for `window`
-// milliseconds after its arrival. A duplicate can be missed if its ID was evicted from a full index, or lies beyond the
+// milliseconds after its arrival. A duplicate can be missed if its ID was evicted from a full table, or lies beyond the
 // bounded scan that builds a new one.
 
 package import Basics
@@ -19,7 +19,6 @@ package struct DeduplicationIndex: Sendable {
     /// The header holding the time, in milliseconds, at which the leader received a record. Added when the record's own
     /// timestamp is too far off.
     package static let arrivalHeader = "martlet-seen-at"
-    package static let maxCount = 1_000_000
     /// A new index scans the log backward in steps, over at most `maxScanOffsets` offsets in total and at most `maxGap`
     /// consecutive offsets without an ID.
     private static let maxScanOffsets: Int64 = 10_000_000
@@ -28,43 +27,22 @@ package struct DeduplicationIndex: Sendable {
     /// The default of `transaction.max.timeout.ms`.
     private static let maxTransactionTimeoutMs: Int64 = 900_000
 
-    package enum IdStatus: Hashable, Sendable {
-        case new
-        case seen
-        /// The ID is in this producer's open transaction.
-        case open(Int64)
-    }
-
-    private let window: Int64
+    package let ids: DeduplicationTable
     private let hash: SipHash
-    private var ids: RecentIds
-    /// IDs in open transactions, indexed by digest and by producer ID. Limited to `maxCount` entries.
-    private var producerByOpenId: [SipHash.Digest: Int64] = [:]
-    private var openIdsByProducer: [Int64: [SipHash.Digest]] = [:]
     /// The offset up to which the log has been indexed; nil before the first scan.
     private var end: Offset?
-    /// The number of IDs evicted early or not indexed because the index was full. The caller resets it when it updates
-    /// the metrics.
-    package var evictedCount = 0
 
-    /// `window` is in milliseconds.
-    package init(window: Int64, hash: SipHash, maxCount: Int = DeduplicationIndex.maxCount) {
-        self.window = window
+    package init(ids: DeduplicationTable, hash: SipHash) {
+        self.ids = ids
         self.hash = hash
-        ids = RecentIds(maxCount: maxCount)
     }
 
     /// A record's timestamp can serve as its arrival time if the two differ by at most this many milliseconds.
-    private var maxSkew: Int64 { min(max(window / 10, 1000), 60_000) }
+    private var maxSkew: Int64 { min(max(ids.window / 10, 1000), 60_000) }
 
     /// Returns the hash of the record's ID, or nil if it has none.
     package func digest(of record: Record) -> SipHash.Digest? {
         record.header(DeduplicationIndex.idHeader).flatMap { $0.isEmpty ? nil : hash.digest($0) }
-    }
-
-    package func find(_ digest: SipHash.Digest, at now: Timestamp) -> IdStatus {
-        if let producer = producerByOpenId[digest] { return .open(producer) }
-        return ids.time(of: digest).map { $0.milliseconds > now.milliseconds - window } ?? false ? .seen : .new
     }
 
     /// Whether a record arriving now needs `arrivalHeader` set. A record copied by another program may carry a stale
@@ -87,42 +65,32 @@ package struct DeduplicationIndex: Sendable {
 
     /// Indexes the records appended since the last call. `arrival` is their arrival time, if known.
     package mutating func catchUp(_ log: PartitionLog, arrival: Timestamp?, now: Timestamp) throws(StorageError) {
-        let oldest = Timestamp(milliseconds: now.milliseconds - window)
-        ids.expire(through: oldest)
-        if end == nil { end = try firstOffset(in: log, after: oldest, now: now) }
+        ids.expire(at: now)
+        defer { ids.reportForgotten() }
+        if end == nil { end = try firstOffset(in: log, after: ids.windowStart(at: now), now: now) }
         var next = max(end ?? .zero, log.localStartOffset)
         while next < log.endOffset {
             let limit = if let arrival { arrival } else { min(now, try log.lastModified(at: next)) }
             let batches = try DeduplicationIndex.read(log, next: &next)
-            for batch in batches { add(batch, after: oldest, atMost: limit, isExact: arrival != nil) }
+            for batch in batches { add(batch, atMost: limit, isExact: arrival != nil, now: now) }
             end = next
         }
     }
 
     /// Indexes one batch. `limit` is its arrival time if `isExact`, and otherwise an upper bound.
-    private mutating func add(_ batch: RecordBatch, after oldest: Timestamp, atMost limit: Timestamp, isExact: Bool) {
+    private func add(_ batch: RecordBatch, atMost limit: Timestamp, isExact: Bool, now: Timestamp) {
         let producer = batch.header.producerId
         guard !batch.header.isControl else {
             let isCommit = TransactionMarker(batch)?.isCommit ?? false
             let arrivalTime = min(limit, batch.header.maxTimestamp)
-            for digest in openIdsByProducer.removeValue(forKey: producer) ?? [] {
-                producerByOpenId[digest] = nil
-                if isCommit, arrivalTime > oldest, ids.add(digest, at: arrivalTime) { evictedCount += 1 }
-            }
-            return
+            return ids.endTransaction(of: producer, commitTime: isCommit ? arrivalTime : nil, now: now)
         }
         _ = try? batch.selectRecords { record, _ in
             guard let digest = digest(of: record) else { return false }
-            if !batch.header.isTransactional {
-                let arrivalTime = isExact ? limit : arrival(of: record, atMost: limit)
-                if arrivalTime > oldest, ids.add(digest, at: arrivalTime) {
-                    evictedCount += 1
-                }
-            } else if producerByOpenId.count < DeduplicationIndex.maxCount {
-                producerByOpenId[digest] = producer
-                openIdsByProducer[producer, default: []].append(digest)
+            if batch.header.isTransactional {
+                ids.addOpen(digest, producer: producer, now: now)
             } else {
-                evictedCount += 1
+                ids.add(digest, arrival: isExact ? limit : arrival(of: record, atMost: limit), now: now)
             }
             return false
         }
@@ -137,7 +105,7 @@ package struct DeduplicationIndex: Sendable {
         var firstWithIds = log.endOffset
         var count = 0
         var oldest = start
-        while first > lowest, count < DeduplicationIndex.maxCount, firstWithIds - first < DeduplicationIndex.maxGap {
+        while first > lowest, count <= ids.maxIdCount, firstWithIds - first < DeduplicationIndex.maxGap {
             let limit = min(now, try log.lastModified(at: first + -1))
             guard limit > oldest else { break }
             let range = max(lowest, first + -DeduplicationIndex.scanStep)..<first

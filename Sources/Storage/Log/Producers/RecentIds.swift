@@ -1,7 +1,7 @@
 // A bounded FIFO set of deduplication IDs with their arrival times. Each ID takes 32 bytes: its digest and time in a
 // ring buffer, plus two slots in a linear-probing hash table.
 //
-// `DeduplicationIndex` owns the set. An ID is the hash of a record's `martlet-id` header.
+// `DeduplicationTable` owns the set. An ID is the hash of a record's `martlet-id` header.
 
 package import Basics
 
@@ -11,7 +11,7 @@ package struct RecentIds: Sendable {
         var time: Timestamp
     }
 
-    private let maxCount: Int
+    private var maxCount: Int
     /// Entries in arrival order, starting at `first`. The size is a power of two.
     private var ring: [Entry] = []
     private var first = 0
@@ -21,6 +21,14 @@ package struct RecentIds: Sendable {
     private var slots: [UInt32] = []
 
     package init(maxCount: Int) { self.maxCount = maxCount }
+
+    var oldestTime: Timestamp? { count > 0 ? ring[first].time : nil }
+
+    /// A limit that shrinks the set must be a power of two, and at least `count`.
+    mutating func setMaxCount(_ limit: Int) {
+        maxCount = limit
+        if limit <= ring.count / 2 { resize(limit) }
+    }
 
     /// The ID's most recent arrival time, or nil if it is unknown.
     package func time(of digest: SipHash.Digest) -> Timestamp? {
@@ -42,7 +50,6 @@ package struct RecentIds: Sendable {
     /// Removes leading IDs that arrived at or before `time`.
     package mutating func expire(through time: Timestamp) {
         while count > 0, ring[first].time <= time { removeFirst() }
-        if ring.count > 16, count <= ring.count / 8 { resize(ring.count / 2) }
     }
 
     private func initialSlot(of digest: SipHash.Digest) -> Int {
@@ -63,7 +70,7 @@ package struct RecentIds: Sendable {
         count += 1
     }
 
-    private mutating func removeFirst() {
+    mutating func removeFirst() {
         // Keep the slot if it points to a newer entry for the same ID.
         let index = slot(of: ring[first].digest)
         if Int(slots[index]) == first + 1 { free(index) }

@@ -118,6 +118,7 @@ enum QueueForms {
         let body: Html = """
             <section class="box warning">
             <p><strong>Permanently delete \(count)?</strong> Messages that arrive before you confirm are also deleted. Unacked messages are kept.</p>
+            <p>Messages that were published with a delay are also kept. The command below cancels them.</p>
             <form method="post" class="actions">\(Layout.csrfField(request.userSession))
             <button class="danger">Purge messages</button>
             <a class="button quiet" href="\(resource.url())">Cancel</a>

@@ -61,7 +61,7 @@ extension QueueReport {
 
     fileprivate static func cell(_ number: Int?) -> Html { number.map { "\(DisplayFormat.count($0))" } ?? "–" }
 
-    var delayed: Html { QueueReport.cell(records?.delayed) }
+    var delayed: Html { QueueReport.cell(delayedCount) }
 
     /// The dead-letter count, linked to the dead-letter page.
     var deadLetters: Html {

@@ -1,0 +1,172 @@
+// Tracks the offsets in a queue's backlog that have no message, so that they count neither as ready nor toward length
+// limits. Delayed and duplicate records leave such gaps, as do transaction markers and aborted records.
+//
+// The share partition treats a gap as a waiting record until delivery reaches it. Gaps are therefore consumed in offset
+// order, except by trait reads (`recheck`). Nothing is stored: each leader scans the parts of the log that can have gaps.
+// A gap that has not been scanned yet counts as a message.
+//
+// Owner: the group's loop.
+
+import Basics
+import Configuration
+import DataPath
+import Environment
+import Log
+import MetadataService
+import Partitions
+import ReplicaManagement
+
+final class BacklogGaps {
+    private static let bytesPerRange = 32
+    private static let retryDelay = Duration.seconds(2)
+
+    /// Owns this object. Pending callbacks capture it strongly.
+    private unowned let partition: SharePartitionLeader
+    private let budget: MemoryBudget
+    let isReadCommitted: Bool
+    /// Whether the scan covers the records that other leaders or an earlier process appended.
+    let scansInheritedRecords: Bool
+    private let inheritedEnd: Offset
+    /// The gaps that count as waiting records, ascending.
+    private var ranges: Deque<Range<Int64>> = []
+    /// The number of offsets in `ranges`.
+    private(set) var count: Int64 = 0
+    private(set) var scannedEnd: Int64 = 0
+    /// Set during a step on the thread pool, and until the retry of a failed one.
+    private var isScanning = false
+
+    init(_ partition: SharePartitionLeader, scansInheritedRecords: Bool) {
+        self.partition = partition
+        self.scansInheritedRecords = scansInheritedRecords
+        budget = partition.context.node.memory
+        isReadCommitted = partition.group.settings.isReadCommitted
+        inheritedEnd = scansInheritedRecords ? partition.replica.log.endOffset : .zero
+    }
+
+    deinit { budget.release(ranges.count * BacklogGaps.bytesPerRange, for: .priorityIndexes) }
+
+    /// The length of the gap at the head of the backlog, or 0 if a message comes first.
+    var leadingCount: Int64 {
+        ranges.first.map { $0.lowerBound == partition.window.firstWaiting ? Int64($0.count) : 0 } ?? 0
+    }
+
+    /// Brings `count` up to date, as far as that is possible without the thread pool.
+    func update() {
+        // Read the end first: a gap is flagged before it becomes readable.
+        let end = partition.readableEnd
+        if !isScanning, scannedEnd < end.rawValue { scan(upTo: end) }
+        while let first = ranges.first, partition.window.firstUndelivered(in: first) != first {
+            recheck(below: first.upperBound)
+        }
+    }
+
+    /// Removes the consumed offsets of the gaps that begin below `offset`.
+    func recheck(below offset: Int64) {
+        var kept: [Range<Int64>] = []
+        while let first = ranges.first, first.lowerBound < offset {
+            ranges.removeFirst()
+            count -= Int64(first.count)
+            budget.release(BacklogGaps.bytesPerRange, for: .priorityIndexes)
+            kept += partition.window.undelivered(in: first)
+        }
+        // Free the storage, which a deque keeps.
+        if ranges.isEmpty { ranges = [] }
+        for range in kept.reversed() {
+            ranges.prepend(range)
+            count += Int64(range.count)
+            budget.reserve(BacklogGaps.bytesPerRange, for: .priorityIndexes)
+        }
+    }
+
+    // MARK: Scanning
+
+    private func scan(upTo end: Offset) {
+        guard let range = unscannedRange(upTo: end) else { return }
+        let log = partition.replica.log
+        if let scan = GapScan(log, range: range, isReadCommitted: isReadCommitted, access: .memoryOnly) { add(scan) }
+        guard let rest = unscannedRange(upTo: end) else { return }
+        isScanning = true
+        let resume = { [self, partition] in
+            isScanning = false
+            partition.update()
+        }
+        partition.runTraitRead(at: rest.lowerBound) { [isReadCommitted] in
+            GapScan(log, range: rest, isReadCommitted: isReadCommitted, access: .mayBlock)
+        } completion: { [self, partition] scan in
+            guard let scan else {
+                _ = partition.loop.schedule(at: partition.loop.now + BacklogGaps.retryDelay, action: resume)
+                return
+            }
+            add(scan)
+            resume()
+        }
+    }
+
+    /// Returns the offsets that may have unknown gaps. If there are none, advances `scannedEnd` to `end`.
+    private func unscannedRange(upTo end: Offset) -> Range<Offset>? {
+        let limit = min(end, max(inheritedEnd, partition.replica.offsetGapsEnd))
+        if scannedEnd < limit.rawValue {
+            // Counting does not justify downloads from tiered storage.
+            let first = max(
+                Offset(max(scannedEnd, partition.window.firstWaiting)), partition.replica.log.localStartOffset)
+            if first < limit, hasMemory() { return first..<limit }
+        }
+        scannedEnd = max(scannedEnd, end.rawValue)
+        return nil
+    }
+
+    /// Leaves half of the memory for queue indexes to priorities. A record limit must be exact, and itself bounds the
+    /// number of gaps.
+    private func hasMemory() -> Bool {
+        if ranges.count < 64 || partition.queue.maxRecords != nil
+            || budget.usedBytes(of: .priorityIndexes) < budget.limit(of: .priorityIndexes) / 2
+        {
+            return true
+        }
+        partition.context.logger.warning(
+            "share",
+            message: """
+                some delayed or duplicate messages count as ready because the memory for queue indexes is used up; \
+                raise martlet.memory.budget.bytes
+                """,
+            fields: [("partition", "\(partition.replica.id)")], atMostEvery: .seconds(60))
+        return false
+    }
+
+    private func add(_ scan: GapScan) {
+        for range in scan.gaps.flatMap(partition.window.undelivered) {
+            count += Int64(range.count)
+            if let last = ranges.last, last.upperBound == range.lowerBound {
+                ranges[ranges.count - 1] = last.lowerBound..<range.upperBound
+            } else {
+                ranges.append(range)
+                budget.reserve(BacklogGaps.bytesPerRange, for: .priorityIndexes)
+            }
+        }
+        scannedEnd = scan.end
+    }
+}
+
+extension SharePartition {
+    fileprivate var firstWaiting: Int64 { runs.first(.available)?.first ?? endOffset }
+
+    /// The first run of offsets in `range` that are waiting for their first delivery.
+    fileprivate func firstUndelivered(in range: Range<Int64>) -> Range<Int64>? {
+        var next = range.lowerBound
+        while next < range.upperBound, let run = runs.first(.available, from: next), run.first < range.upperBound {
+            if run.status.deliveryCount == 0 { return range.clamped(to: run.first..<run.last + 1) }
+            next = run.last + 1
+        }
+        return endOffset < range.upperBound ? max(endOffset, range.lowerBound)..<range.upperBound : nil
+    }
+
+    fileprivate func undelivered(in range: Range<Int64>) -> [Range<Int64>] {
+        var parts: [Range<Int64>] = []
+        var next = range.lowerBound
+        while next < range.upperBound, let part = firstUndelivered(in: next..<range.upperBound) {
+            parts.append(part)
+            next = part.upperBound
+        }
+        return parts
+    }
+}

@@ -1,0 +1,60 @@
+// One step of the search for offsets without a deliverable record (see `BacklogGaps`). Batch headers suffice, except for
+// sparse batches, which have fewer records than offsets and must be decoded.
+
+import Basics
+import Log
+import Records
+
+struct GapScan: Sendable {
+    /// The limit for a step on the event loop.
+    private static let maxInlineBytes = 128 << 10
+
+    /// Ascending.
+    private(set) var gaps: [Range<Int64>] = []
+    /// The offset at which the next step begins.
+    private(set) var end: Int64
+
+    /// Returns nil if the log cannot be read, or if `access` is `.memoryOnly` and the step needs the thread pool.
+    init?(_ log: PartitionLog, range: Range<Offset>, isReadCommitted: Bool, access: DiskAccess) {
+        let mayBlock = access == .mayBlock
+        guard
+            let batches = try? log.batches(
+                from: range.lowerBound, limit: range.upperBound, maxRecords: 10_000,
+                maxBytes: mayBlock ? TraitReader.maxBytes : GapScan.maxInlineBytes, access: access)
+        else { return nil }
+        if mayBlock { log.unmapSegment(holding: range.lowerBound) }
+        var aborted: [AbortedTransaction] = []
+        if isReadCommitted, batches.contains(where: \.header.isTransactional), let last = batches.last {
+            guard
+                let found = try? log.abortedTransactions(
+                    in: range.lowerBound..<last.header.nextOffset, mayWait: mayBlock)
+            else { return nil }
+            aborted = found
+        }
+        end = (batches.isEmpty ? range.upperBound : range.lowerBound).rawValue
+        for batch in batches {
+            let header = batch.header
+            if batch.isSkipped(by: aborted) {
+                addGap(upTo: header.nextOffset.rawValue)
+            } else if batch.isSparse {
+                guard mayBlock || (header.compressionId == 0 && header.byteCount <= GapScan.maxInlineBytes) else {
+                    return nil
+                }
+                for run in SparseBatches.Scan(from: batch, below: header.nextOffset, in: log).stored {
+                    addGap(upTo: run.lowerBound)
+                    end = max(end, run.upperBound + 1)
+                }
+                addGap(upTo: header.nextOffset.rawValue)
+            } else {
+                addGap(upTo: header.baseOffset.rawValue)
+                end = header.nextOffset.rawValue
+            }
+        }
+    }
+
+    private mutating func addGap(upTo offset: Int64) {
+        guard offset > end else { return }
+        gaps.append(end..<offset)
+        end = offset
+    }
+}

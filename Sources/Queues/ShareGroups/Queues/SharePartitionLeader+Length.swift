@@ -1,0 +1,49 @@
+// Counts a queue's waiting messages, and drops those beyond its record limit. Offsets without a message (`BacklogGaps`)
+// are excluded from both.
+
+import Basics
+import Configuration
+import DataPath
+import ReplicaManagement
+
+extension SharePartitionLeader {
+    /// The number of offsets in the backlog that are known to have no message.
+    var gapCount: Int64 { updatedGaps()?.count ?? 0 }
+
+    /// The number of waiting records, including any in retry backoff. It can be too high while the log is being scanned.
+    var waitingCount: Int {
+        // Count the gaps first, so that all of them are below the end.
+        let gapCount = gapCount
+        return Int(max(0, readableEnd.rawValue - window.backlogStart - gapCount))
+    }
+
+    /// How many waiting messages are known to exceed `limit`. Never too high, so that many may be dropped.
+    func excess(over limit: Int) -> Int64 {
+        guard readableEnd.rawValue - window.backlogStart > limit, let gaps = updatedGaps(isExact: true) else {
+            return 0
+        }
+        return max(0, gaps.scannedEnd - window.backlogStart - gaps.count - Int64(limit))
+    }
+
+    func dropOldest(keeping limit: Int) {
+        var remaining = excess(over: limit)
+        // The dropped offsets may include gaps, which must be made up for.
+        while remaining > 0, let gaps {
+            window.dropOldest(until: window.backlogStart + gaps.leadingCount + remaining)
+            remaining = excess(over: limit)
+        }
+    }
+
+    /// Returns nil unless the group is required by a queue. Scanning inherited records reads the whole backlog, so unless
+    /// `isExact` is set, that happens only where delays or deduplication are in use.
+    private func updatedGaps(isExact: Bool = false) -> BacklogGaps? {
+        guard isActive, retention != nil else { return nil }
+        if gaps?.isReadCommitted != group.settings.isReadCommitted || (isExact && gaps?.scansInheritedRecords == false)
+        {
+            let deduplicates = context.view.topic(key.topicId)?.configuration.dedupWindowMilliseconds ?? 0 > 0
+            gaps = BacklogGaps(self, scansInheritedRecords: isExact || deduplicates || context.hasSeenDelayTopic)
+        }
+        gaps?.update()
+        return gaps
+    }
+}
