@@ -18,6 +18,7 @@ import Basics
 import Bytes
 import ClusterImage
 import Configuration
+import CoordinatorKit
 import DataPath
 import DelayedDelivery
 import Environment
@@ -27,8 +28,8 @@ import ReplicaManagement
 import ShareGroups
 
 final class AmqpEngine {
-    /// Routing steps after which a connection yields the event loop.
-    static let routingStepsPerIteration = 200_000
+    /// Routing steps after which work yields the event loop.
+    static let routingStepsPerIteration = WorkMeter.unitsPerSlice * WorkMeter.routingStepsPerUnit
     /// Rounds of messages between handles and leaders in one `step()`.
     private static let roundsPerIteration = 4
     private static let sessionCheckInterval = Duration.milliseconds(100)
@@ -43,7 +44,8 @@ final class AmqpEngine {
     let logger: Logger
     let table = DefinitionTable()
     let producerIds: ProducerIdManager
-    let inFlightLimiter = InFlightByteLimiter()
+    let inFlightLimiter: InFlightByteLimiter
+    private(set) lazy var deadLetters = DeadLetterPublisher(self)
     private(set) lazy var writer = DefinitionWriter(self)
     private(set) lazy var linger = Linger(self)
     private(set) lazy var peerTransport = PeerTransport(self)
@@ -51,24 +53,31 @@ final class AmqpEngine {
     private(set) lazy var clusterQueries = ClusterQueries(self)
     private(set) lazy var management = ManagementScheduler(self)
     private(set) lazy var delayed = DelayedMessages(self)
-    /// For temporary queues and open transactions.
-    let messageMemory: MemoryLimit
+    let temporaryQueueMemory: MessageMemory
+    let transactionMemory: MessageMemory
+    /// For the unfinished publishes of closed connections. Exceeding it blocks all publishers.
+    let messageMemory: MessageMemory
     /// For channels and consumers. The definition table counts against the same limit.
     let definitionMemory: MemoryLimit
     private var clients: [UInt64: AmqpConnectionState] = [:]
     private var handles: [Uuid: QueueHandle] = [:]
     /// Handles with something to send.
-    private var dueHandles: [QueueHandle] = []
+    private var dueHandles: Deque<QueueHandle> = []
     /// Connections with pending output, oldest first.
     private var clientsToFlush: [AmqpConnectionState] = []
     /// Connections whose next command is a publish that an alarm blocks.
     private var blockedClients: [AmqpConnectionState] = []
     /// Connections that resume processing commands in the next step.
-    private var postponedClients: [AmqpConnectionState] = []
+    private var postponedClients: Deque<AmqpConnectionState> = []
     /// Queues whose leaders are out of disk space.
     var diskAlarms: Set<Uuid> = []
-    /// A running count of routing work.
-    var routingSteps = 0
+    var work = WorkMeter()
+    /// The work that all connections' commands may do until the next step.
+    private(set) lazy var commandSlice = work.slice()
+    var routingSteps: Int {
+        get { work.routingSteps }
+        set { work.routingSteps = newValue }
+    }
     /// The largest message body that clients may publish now. Stored messages may be larger.
     private(set) var maxMessageBytes = MessageSizeLimits.defaultBodyBytes
     private(set) var meters: [AmqpSample.Event: Meter] = [:]
@@ -94,7 +103,11 @@ final class AmqpEngine {
         lastSerial = max(0, node.wallClock.milliseconds) << 16
         let configuredBytes = node.configuration[BrokerKeys.amqpQueuesMaxBytes]
         let memory = node.environment.memoryBytes
-        messageMemory = MemoryLimit(max: configuredBytes > 0 ? configuredBytes : memory / 8)
+        let maxBytes = configuredBytes > 0 ? configuredBytes : node.memory.limit(of: .temporaryMessages)
+        temporaryQueueMemory = MessageMemory(max: maxBytes, budget: node.memory)
+        transactionMemory = MessageMemory(max: maxBytes, budget: node.memory)
+        messageMemory = MessageMemory(max: maxBytes, budget: node.memory)
+        inFlightLimiter = InFlightByteLimiter(memory: node.memory)
         definitionMemory = MemoryLimit(max: min(memory / 8, 256 << 20))
         updateView()
     }
@@ -104,6 +117,8 @@ final class AmqpEngine {
         lastSerial += 1
         return lastSerial
     }
+
+    var moment: Moment { Moment(now: loop.now, wallClock: node.wallClock) }
 
     func makeId() -> Uuid {
         var random = RandomSourceGenerator(node.environment.random)
@@ -148,25 +163,44 @@ final class AmqpEngine {
     }
 
     private var hasWork: Bool {
-        !dueHandles.isEmpty || peerTransport.hasMessages || leaders.hasWork || !postponedClients.isEmpty
+        !dueHandles.isEmpty || peerTransport.hasMessages || leaders.hasWork || deadLetters.hasWork
     }
 
     private func step() {
         guard !isClosed else { return }
-        for client in exchange(&postponedClients, with: []) { client.proceed() }
-        for _ in 0..<AmqpEngine.roundsPerIteration where hasWork {
-            for handle in exchange(&dueHandles, with: []) { handle.flush() }
+        resumeClients()
+        let slice = work.slice(of: 2 * WorkMeter.unitsPerSlice)
+        for _ in 0..<AmqpEngine.roundsPerIteration where hasWork && work.isWithin(slice) {
+            flushHandles()
             for (peerMessage, sender) in peerTransport.takeMessages() { dispatch(peerMessage, from: sender) }
             leaders.process()
+            deadLetters.process()
         }
+        commandSlice = work.slice()
         if !blockedClients.isEmpty { unblockPublishers() }
         for client in exchange(&clientsToFlush, with: []) { client.flush() }
         peerTransport.flush()
         isStepScheduled = false
-        if hasWork { wake() }
+        if hasWork || !postponedClients.isEmpty { wake() }
     }
 
-    /// Unblocks publishers once the controller session and disks are healthy and message memory is at most 90% used.
+    /// Divides a slice among the postponed connections, which take turns.
+    private func resumeClients() {
+        let count = postponedClients.count
+        let slice = work.slice()
+        for _ in 0..<count where work.isWithin(slice) {
+            commandSlice = work.slice(of: max(1, WorkMeter.unitsPerSlice / count))
+            postponedClients.popFirst()?.proceed()
+        }
+    }
+
+    /// Gets a larger slice than routing, so that routed messages do not pile up.
+    private func flushHandles() {
+        let slice = work.slice(of: 4 * WorkMeter.unitsPerSlice)
+        for _ in 0..<dueHandles.count where work.isWithin(slice) { dueHandles.popFirst()?.flush() }
+    }
+
+    /// Unblocks publishers once the controller session, disks, memory and their queues allow it.
     private func unblockPublishers() {
         guard hasControllerSession else {
             if !exchange(&isAwaitingSession, with: true) {
@@ -174,8 +208,10 @@ final class AmqpEngine {
             }
             return
         }
-        guard diskAlarms.isEmpty, messageMemory.used <= messageMemory.max / 10 * 9 else { return }
-        for client in exchange(&blockedClients, with: []) { client.unblock() }
+        guard diskAlarms.isEmpty, !messageMemory.isExceeded else { return }
+        for client in exchange(&blockedClients, with: []) {
+            if client.isBlockedByQueue { blockedClients.append(client) } else { client.unblock() }
+        }
     }
 
     private func dispatch(_ peerMessage: PeerMessage, from sender: NodeId) {
@@ -193,7 +229,7 @@ final class AmqpEngine {
             peerTransport.send(.reattachResponse(queue: id, epoch), to: sender)
         case .handover(let id, let bounds): leaders.receive(handover: bounds, of: id, from: sender)
         case .reattachResponse(let id, let epoch): leaders.markReattached(sender, at: id, in: epoch)
-        case .credit(let client, let count): leaders.credit(count, to: client, of: sender)
+        case .credit(let client, let count): leaders.receiveCredit(count, to: client, of: sender)
         case .directReply(let host, let address, let message):
             table.hosts[host]?.replyChannels[address]?.deliverDirectReply(message)
         case .catchUp(let offset): writer.catchUp(to: offset, for: sender)
@@ -294,6 +330,7 @@ final class AmqpEngine {
         // Break the reference cycles with the engine.
         for client in allClients { client.end() }
         writer.close()
+        deadLetters.close()
         clusterQueries.close()
         management.close()
         linger.flush()
@@ -343,9 +380,11 @@ final class AmqpEngine {
 
     func block(_ client: AmqpConnectionState) {
         blockedClients.append(client)
+        // A queue's leader logs its limit.
+        guard !client.isBlockedByQueue else { return }
         let reason =
             messageMemory.isExceeded
-            ? "consumers free up memory: temporary queues are full (martlet.amqp.queues.max.bytes)"
+            ? "the pending publishes of closed connections are stored (martlet.amqp.queues.max.bytes)"
             : diskAlarms.isEmpty
                 ? "this broker reaches the controller and has current metadata"
                 : "disk space is freed on the affected queue leaders"
@@ -378,63 +417,9 @@ final class AmqpEngine {
         wake()
     }
 
-    /// Publishes to the queues and reports the worst outcome (failed, rejected, stored), or stored if there are no
-    /// queues. `mayLinger` allows a short batching delay. May call back synchronously.
-    func publish(
-        _ message: Message, to queues: [QueueDefinition], mayLinger: Bool = false,
-        completion: @escaping (PublishOutcome) -> Void
-    ) {
-        guard !queues.isEmpty else { return completion(.stored) }
-        guard queues.count > 1 else {
-            return queueHandle(of: queues[0]).publish(message, mayLinger: mayLinger, completion: completion)
-        }
-        var remaining = queues.count
-        var worst = PublishOutcome.stored
-        for queue in queues {
-            queueHandle(of: queue).publish(message, mayLinger: mayLinger) { outcome in
-                remaining -= 1
-                worst = max(worst, outcome)
-                if remaining == 0 { completion(worst) }
-            }
-        }
-    }
-
-    /// Publishes to the route's queues and schedules the message on its delayed exchanges.
-    func publish(
-        _ message: Message, by route: Route, mayLinger: Bool = false, completion: @escaping (PublishOutcome) -> Void
-    ) {
-        guard !route.delays.isEmpty else {
-            return publish(message, to: route.queues, mayLinger: mayLinger, completion: completion)
-        }
-        var remaining = route.delays.count + 1
-        var worst = PublishOutcome.stored
-        let finish = { (outcome: PublishOutcome) in
-            remaining -= 1
-            worst = max(worst, outcome)
-            if remaining == 0 { completion(worst) }
-        }
-        for delay in route.delays { delayed.add(message, delay: delay, completion: finish) }
-        publish(message, to: route.queues, completion: finish)
-    }
-
     func countDeadLetter(in queue: QueueDefinition, reason: DeadLetter.Reason) {
         count([.expired: .expired, .maxLength: .overflowed, .rejected: .rejected][reason] ?? .deliveryLimitExceeded)
         queue.traffic(at: loop.now).deadLetterCount += 1
-    }
-
-    /// Builds and routes a dead letter, omitting queues that would form a cycle. Returns nil if the queue has no
-    /// dead-letter exchange or the message's properties cannot be decoded.
-    func deadLetter(of message: Message, in queue: QueueDefinition, reason: DeadLetter.Reason) -> (Message, Route)? {
-        guard let exchange = queue.settings.deadLetterExchange,
-            let (deadLetter, properties) = DeadLetter(
-                original: message, queue: queue.name, reason: reason, exchange: exchange,
-                key: queue.settings.deadLetterKey
-            ).message(at: node.wallClock)
-        else { return nil }
-        var route = table.host(queue.declaration.host).route(
-            from: exchange, keys: deadLetter.keys, properties: properties, steps: &routingSteps)
-        route.queues.removeAll { DeadLetter.wouldCycle(properties.headers ?? [:], to: $0.name) }
-        return (deadLetter, route)
     }
 }
 
@@ -448,6 +433,4 @@ final class MemoryLimit {
     var used = 0
 
     init(max: Int) { self.max = max }
-
-    var isExceeded: Bool { used > max }
 }

@@ -51,6 +51,8 @@ package final class AppendOperation {
     private let checkTransaction: TransactionCheck
     private let finish: (AppendOperation) -> Void
     /// One entry per `append` or `reject` call, in call order.
+    /// Set for AMQP publishes; see `AppendRequest.isFromBroker`.
+    package var isFromBroker = false
     package private(set) var parts: [Part] = []
     /// The number of partitions without a result, including those not yet added.
     private var remaining: Int
@@ -170,6 +172,7 @@ package final class AppendOperation {
             loop.post { operation.value.handleProgress(progress, part: part, appendTime: appendTime) }
         }
         request.isAdmitted = admitted?[part] != nil
+        request.isFromBroker = if case .delayLog = origin { true } else { isFromBroker }
         replica.append(request, on: loop)
     }
 

@@ -43,6 +43,20 @@ package struct AmqpSample: Hashable, Sendable {
         }
     }
 
+    package struct HeldUpQueue: Hashable, Sendable {
+        let vhost: String
+        let name: String
+        let limit: String
+        let duration: Duration
+
+        package init(vhost: String, name: String, limit: String, duration: Duration) {
+            self.vhost = vhost
+            self.name = name
+            self.limit = limit
+            self.duration = duration
+        }
+    }
+
     /// Upper bounds of the body size histogram `sizes`, matching RabbitMQ's.
     package static let sizeBounds = [100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000]
 
@@ -57,6 +71,7 @@ package struct AmqpSample: Hashable, Sendable {
     /// Channels that have published.
     package var publishers = 0
     package var queues: [Queue] = []
+    package var heldUpQueues: [HeldUpQueue] = []
     package var stalls: [QueueStall] = []
     package var hasMemoryAlarm = false
     package var hasDiskAlarm = false

@@ -10,6 +10,13 @@ extension MetricTable {
         ) {
             $0.amqp?.blockedConnections
         },
+        .gauge(
+            "martlet_amqp_queue_limited_seconds", by: "vhost", "queue", "limit",
+            help: "How long a limit has held up a queue, for the 100 queues that have waited longest."
+        ) { sample in
+            (sample.amqp?.heldUpQueues ?? []).sorted { ($1.duration, $0.name) < ($0.duration, $1.name) }.prefix(100)
+                .map { LabeledValue($0.vhost, $0.name, $0.limit, value: $0.duration) }
+        },
         .gauge("martlet_amqp_channels", help: "Open channels.") { $0.amqp?.channels },
         .gauge("martlet_amqp_consumers", help: "AMQP consumers connected to this node.") { $0.amqp?.consumers },
         .counter("martlet_amqp_messages_total", by: "event", help: "AMQP message events on this node.") {

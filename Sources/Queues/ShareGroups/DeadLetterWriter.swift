@@ -53,6 +53,10 @@ final class DeadLetterWriter {
 
     /// Sends the next batch, unless a request is in flight or a retry is scheduled.
     func writeNext() {
+        guard !(partition.policy?.hasDeadLetterExchange ?? false) else {
+            problem = nil
+            return
+        }
         guard !isBusy, let next = partition.window.nextDeadLetters(max: count) else { return }
         guard !settings.deadLetterTopic.isEmpty else { return archiveAll() }
         isBusy = true

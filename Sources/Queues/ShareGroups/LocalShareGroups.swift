@@ -69,6 +69,8 @@ package final class LocalShareGroups {
     /// The number of loaded share partitions, by topic and group.
     private var loadedPartitionCounts: [Uuid: [String: Int]] = [:]
     private(set) lazy var preloader = SharePartitionPreloader(self)
+    /// By topic ID; set only on the queue loop.
+    var queuePolicies: [Uuid: QueuePolicy] = [:]
     /// The AMQP engine; set only on the queue loop.
     package var queueFrontend: (any QueueFrontend)?
     /// A state write that took longer than this does not prove leadership: this broker may have stalled before reading

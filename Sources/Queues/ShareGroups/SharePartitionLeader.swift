@@ -80,6 +80,10 @@ final class SharePartitionLeader {
     private(set) var retention: QueueRetention?
     /// The topic's queue settings.
     private(set) var queue = QueueConfiguration([:])
+    /// Nil unless this is a queue's own group, and AMQP is in use for the queue.
+    private(set) var policy: QueuePolicy?
+    /// Whether expiry times are being read with the policy's TTLs.
+    var readsPolicyTtls = false
     var members = MemberSelector()
     /// Set while AMQP serves the queue.
     weak var cursor: QueueCursor?
@@ -187,7 +191,7 @@ final class SharePartitionLeader {
             return chooseStartOffset(stored.stateEpoch)
         }
         guard stored.endOffset <= validEnd else { return truncate(stored, to: validEnd) }
-        let makeWindow = { @Sendable [settings = group.settings.window, moment] in
+        let makeWindow = { @Sendable [settings = windowSettings, moment] in
             var window = SharePartition(stored, startOffset: start, settings: settings, moment: moment)
             // A start offset that was reset, or stored by an older release, has no leader epochs. Store them now, so
             // that a later log truncation can be detected.
@@ -256,7 +260,7 @@ final class SharePartitionLeader {
         let finish = { (offset: Offset) in
             self.activate(
                 SharePartition(
-                    startOffset: offset.rawValue, stateEpoch: stateEpoch, settings: self.group.settings.window))
+                    startOffset: offset.rawValue, stateEpoch: stateEpoch, settings: self.windowSettings))
         }
         // A queue's required group must not skip records.
         switch retention == nil ? group.settings.start : .earliest {
@@ -488,19 +492,22 @@ final class SharePartitionLeader {
         else {
             return group.remove(self)
         }
-        applyGroupSettings()
         apply(topic)
+        applyGroupSettings()
         update()
         group.removeIfUnused(self)
     }
 
     private func applyGroupSettings() {
-        window.settings = group.settings.window
+        window.settings = windowSettings
         window.allowsPackedState = group.localGroups.allowsPackedStates
     }
 
     private func apply(_ topic: TopicView) {
-        if topic.configuration.queue.ttl != queue.ttl { window.invalidateExpiries() }
+        let previous = exchange(&policy, with: topic.name == group.id ? group.localGroups.queuePolicies[topic.id] : nil)
+        if topic.configuration.queue.ttl != queue.ttl || previous?.queueTtl != policy?.queueTtl {
+            window.invalidateExpiries()
+        }
         queue = topic.configuration.queue
         guard queue.groups(ofTopic: topic.name).contains(group.id) else {
             retention?.close()

@@ -24,13 +24,19 @@ package struct TraitReader: Sendable {
     let isReadCommitted: Bool
     /// The queue's TTL in milliseconds, or nil for none. A record's own TTL applies if it is shorter.
     let ttl: Int64?
+    /// Returns a further TTL for each record, such as an AMQP message's expiration.
+    let lifetime: (@Sendable (Record) -> Int64?)?
 
-    package init(log: PartitionLog, range: Range<Offset>, maxRecords: Int, isReadCommitted: Bool, ttl: Int64? = nil) {
+    package init(
+        log: PartitionLog, range: Range<Offset>, maxRecords: Int, isReadCommitted: Bool, ttl: Int64? = nil,
+        lifetime: (@Sendable (Record) -> Int64?)? = nil
+    ) {
         self.log = log
         self.range = range
         self.maxRecords = maxRecords
         self.isReadCommitted = isReadCommitted
         self.ttl = ttl
+        self.lifetime = lifetime
     }
 
     package struct TraitReadResult: Sendable {
@@ -93,6 +99,7 @@ package struct TraitReader: Sendable {
             while let record = try reader.next() {
                 var found = RecordTraits(record)
                 if let ttl { found.expire(ttl, after: record.timestamp) }
+                if let lifetime = lifetime?(record) { found.expire(lifetime, after: record.timestamp) }
                 traits.append(found)
             }
         } catch {

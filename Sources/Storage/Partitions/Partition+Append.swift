@@ -24,6 +24,8 @@ package struct AppendRequest: Sendable {
     /// `dryRunAppend` has accepted the batch, and its delayed records are already stored. It bypasses the queue limits
     /// and may use half of the disk space reserve.
     package var isAdmitted = false
+    /// Whether the batch holds AMQP publishes or due delayed records, to which `PublishLimits` do not apply.
+    package var isFromBroker = false
     /// Called with `.done`, and also with `.parked` if the response must wait. May be called from any thread, so
     /// `.done` can arrive before `.parked`.
     package var completion: @Sendable (AppendProgress) -> Void
@@ -166,7 +168,10 @@ extension Partition {
         let limiter = BacklogLimiter(self, epoch: epoch, at: loop.now)
         append(
             requests, epoch: epoch,
-            tryAdmit: { requests[$0].isAdmitted || limiter.tryAdmit(for: requests[$0].batch.header) }, on: loop)
+            tryAdmit: {
+                requests[$0].isAdmitted
+                    || limiter.tryAdmit(for: requests[$0].batch.header, isFromBroker: requests[$0].isFromBroker)
+            }, on: loop)
     }
 
     private func append(

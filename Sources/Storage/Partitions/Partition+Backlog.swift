@@ -28,6 +28,18 @@ package struct BacklogRules: Hashable, Sendable {
     }
 }
 
+/// Backlog limits from a queue's AMQP arguments or policy. They apply only to Kafka producers, because the queue's AMQP
+/// leader admits its own publishes.
+package struct PublishLimits: Hashable, Sendable {
+    package let records: Int
+    package let bytes: Int
+
+    package init(records: Int, bytes: Int) {
+        self.records = records
+        self.bytes = bytes
+    }
+}
+
 /// One share group's consumption progress.
 package struct GroupProgress: Hashable, Sendable {
     /// A virtual offset: the log end offset minus this value is the number of waiting records. It is the group's start
@@ -104,7 +116,7 @@ extension Partition {
     /// Sets the required groups and queue limits. Pass nil if no group must consume the partition.
     package func setBacklogRules(_ rules: BacklogRules?) {
         state.withLock { state in
-            state.hasQueueLimits = rules?.maxRecords != nil || rules?.maxBytes != nil
+            state.hasQueueLimits = rules?.maxRecords != nil || rules?.maxBytes != nil || state.publishLimits != nil
             guard let rules else {
                 state.backlog = nil
                 return
@@ -113,6 +125,14 @@ extension Partition {
             backlog.rules = rules
             backlog.progress = backlog.progress.filter { rules.groups.contains($0.key) }
             state.backlog = backlog
+        }
+    }
+
+    package func setPublishLimits(_ limits: PublishLimits?) {
+        state.withLock { state in
+            let rules = state.backlog?.rules
+            state.publishLimits = limits
+            state.hasQueueLimits = rules?.maxRecords != nil || rules?.maxBytes != nil || limits != nil
         }
     }
 
@@ -163,6 +183,7 @@ extension BatchHeader {
 /// Owner: the thread that holds the append lane, the partition's single-writer lock.
 final class BacklogLimiter {
     private let rules: BacklogRules?
+    private let publishLimits: PublishLimits?
     private let now: Instant
     private let rejectedBatches: RejectedBatches
     /// The slowest group's backlog, including the batches admitted so far.
@@ -175,22 +196,26 @@ final class BacklogLimiter {
         let progress = backlog?.progress(in: epoch) ?? []
         self.now = now
         rules = backlog?.rules
+        publishLimits = partition.state.withLock { $0.publishLimits }
         rejectedBatches = backlog?.rejectedBatches ?? RejectedBatches()
         records = Int(log.endOffset - max(log.startOffset, progress.map(\.virtualBacklogStart).min() ?? .zero))
         bytes =
-            rules?.maxBytes == nil || records <= 0
+            rules?.maxBytes ?? publishLimits?.bytes ?? .max == .max || records <= 0
             ? 0 : progress.map { log.byteCount(from: $0.bytePosition) }.max() ?? 0
     }
 
     /// Returns whether the batch is admitted, and if so adds it to the running totals. A rejected batch is remembered,
     /// and its producer's later batches are rejected too until it is admitted or abandoned.
-    func tryAdmit(for header: BatchHeader) -> Bool {
+    func tryAdmit(for header: BatchHeader, isFromBroker: Bool = false) -> Bool {
         guard !rejectedBatches.isOvertaken(by: header, at: now) else { return false }
         let count = records + Int(header.recordCount)
         let size = bytes + header.byteCount
-        let fits = count <= rules?.maxRecords ?? .max && size <= rules?.maxBytes ?? .max
+        let limits = isFromBroker ? nil : publishLimits
+        let maxRecords = min(rules?.maxRecords ?? .max, limits?.records ?? .max)
+        let maxBytes = min(rules?.maxBytes ?? .max, limits?.bytes ?? .max)
+        let fits = count <= maxRecords && size <= maxBytes
         let isAdmitted =
-            fits || header.recordCount == 0 || (records <= 0 && rules?.maxRecords != 0 && rules?.maxBytes != 0)
+            fits || header.recordCount == 0 || (records <= 0 && maxRecords != 0 && maxBytes != 0)
         rejectedBatches.record(header, isRejected: !isAdmitted, at: now)
         if isAdmitted {
             records = count

@@ -91,7 +91,8 @@ package final class Partition: Sendable {
         var lowWatermarkWatchers: [Watcher] = []
         var lastWatcherId: UInt64 = 0
         var backlog: Backlog?
-        /// Whether `backlog` has a record or byte limit.
+        var publishLimits: PublishLimits?
+        /// Whether `backlog` or `publishLimits` has a record or byte limit.
         var hasQueueLimits = false
         /// Whether deduplication is enabled in `deduplication`.
         var isDeduplicating = false

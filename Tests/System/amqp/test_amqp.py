@@ -297,7 +297,7 @@ def test_transaction_memory_is_charged_per_queue_and_does_not_block_publishers(m
     publish(channel, "q", bytes(10_000))
     assert count(channel, "q") == 1
     with pytest.raises(ChannelClosedByBroker, match="not enough queue memory for this transaction"):
-        publish(held, "q", "more")
+        publish(held, "q", bytes(10_000))
         held.tx_commit()
     publish(channel, "q", "next")
     assert count(channel, "q") == 2

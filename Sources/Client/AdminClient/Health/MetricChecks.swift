@@ -58,6 +58,10 @@ private struct MetricCheck: Sendable {
             subject: "the balancer", text: "cannot make {value} move{s} away from lost or drained brokers",
             remedy: "run `martlet cluster balance` for the reason"),
         MetricCheck(
+            metric: "martlet_amqp_queue_limited_seconds", severity: .degraded, kind: "queue-limit",
+            text: "has held up queue {queue} in virtual host {vhost} for {time}, at the limit on {limit}",
+            remedy: "check that consumers read and acknowledge their messages, or raise the limit"),
+        MetricCheck(
             metric: "martlet_queue_stalled_seconds", severity: .degraded, kind: "stalled-queue",
             text: "has been unable to {operation} of {topic} for {time}",
             remedy: "check the broker's log for the cause",

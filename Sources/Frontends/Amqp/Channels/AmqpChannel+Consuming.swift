@@ -49,7 +49,7 @@ extension AmqpChannel {
             case .tooManyConsumers:
                 throw AmqpError(
                     .preconditionFailed,
-                    explanation: "\(queue.title) has reached the limit of \(QueueLeaders.maxConsumers) consumers")
+                    explanation: "\(queue.title) has reached the limit of \(LeaderConsumer.maxPerQueue) consumers")
             case nil: break
             }
             guard isOpen else { return consumer.handle.remove(consumer: consumer.options.id) }
@@ -219,6 +219,7 @@ extension AmqpChannel {
             guard isOpen else { return handle.settle(entry.id, consumer: 0, disposition: .unsent) }
             handle.trackUnacked(entry.ref, consumer: 0)
             recordDelivery(entry, of: handle, consumer: 0, needsAck: needsAcknowledgement)
+            client.countUncredited(entry.message.memoryBytes)
             let encoded: ByteSlice? = properties(of: entry, in: queue)
             client.sendInternalReply(
                 .fetched(entry, properties: encoded ?? entry.message.properties, readyCount: response.readyCount))
@@ -253,7 +254,7 @@ extension AmqpChannel {
         return properties.encoded
     }
 
-    /// Closes the channel if a message stays unacked too long, because it keeps all later messages on disk.
+    /// Closes the channel if a message stays unacked too long, so that another consumer can get it.
     func checkConsumerTimeout() {
         let defaultTimeout = engine.node.configuration[BrokerKeys.amqpConsumerTimeoutMs]
         let deadlines = (unacked.values + uncommittedAcknowledgements.flatMap(\.deliveries)).lazy.map { delivery in
@@ -324,6 +325,8 @@ extension AmqpChannel {
             delivery.handle.settle(delivery.id, consumer: delivery.consumer, disposition: disposition)
             markUnflushed(delivery.handle)
         }
+        engine.work.spend(deliveries.count / 4)
+        unacked.shrinkIfSparse()
         deliverParked()
     }
 }

@@ -72,12 +72,13 @@ extension AmqpChannel {
     /// that a client cannot outrun the logs.
     func publish(_ publication: Publication, command: Command) throws(AmqpError) -> Bool {
         let routed = try route(publication, content: command.content)
+        guard try client.admit(command, to: routed.route.queues) else { return false }
         published.add(1, at: engine.loop.now)
         engine.countReceived(routed, isForConfirm: mode == .confirming)
         guard mode != .transactional else {
             uncommittedMessages.append(routed)
-            engine.messageMemory.used += routed.memoryBytes
-            guard !engine.messageMemory.isExceeded else { throw AmqpChannel.transactionTooLarge }
+            engine.transactionMemory.used += routed.memoryBytes
+            guard !engine.transactionMemory.isExceeded else { throw AmqpChannel.transactionTooLarge }
             return true
         }
         let tag = mode == .confirming ? confirms.add() : nil
@@ -214,6 +215,7 @@ extension AmqpChannel {
         } else if routed.route.isEmpty {
             engine.count(.returned)
             client.sendInternalReply(.returned)
+            client.countUncredited(message.memoryBytes)
             send(.basicReturn, message: message) {
                 $0.writeInteger(UInt16(312))
                 for name in ["NO_ROUTE", message.exchange, message.keys[0]] { $0.write(shortString: name) }
@@ -247,7 +249,7 @@ extension AmqpChannel {
         for routed in exchange(&uncommittedMessages, with: []) {
             enqueue(routed) { [engine, memoryBytes = routed.memoryBytes] publishOutcome in
                 worst = max(worst, publishOutcome)
-                engine.messageMemory.used -= memoryBytes
+                engine.transactionMemory.used -= memoryBytes
             }
         }
         // Acknowledgements are applied only after the publishes are stored. Otherwise a failure between the two would
@@ -289,6 +291,6 @@ extension AmqpChannel {
             unacked[delivery.tag] = delivery
             firstUnackedTag = min(firstUnackedTag, delivery.tag)
         }
-        engine.messageMemory.used -= exchange(&uncommittedMessages, with: []).reduce(0) { $0 + $1.memoryBytes }
+        engine.transactionMemory.used -= exchange(&uncommittedMessages, with: []).reduce(0) { $0 + $1.memoryBytes }
     }
 }

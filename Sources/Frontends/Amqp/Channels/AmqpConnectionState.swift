@@ -13,6 +13,7 @@ import Basics
 import Bytes
 import DataPath
 import Environment
+import MetadataService
 import Monitoring
 
 /// The parameters negotiated in the handshake.
@@ -80,8 +81,6 @@ final class AmqpConnectionState {
     private var maxUnsentBytes: Int { max(40 << 20, 2 * engine.maxMessageBytes + (8 << 20)) }
     /// Parked bytes at which leaders get no more credit.
     private static let maxParkedBytes = 16 << 20
-    /// Leaders get credit in steps of this size.
-    private static let creditStep = 64 << 10
     /// Shorter frames are coalesced, because each chunk has about 150 bytes of overhead.
     private static let minChunkBytes = 4096
     private static let maxCachedPermissions = 1000
@@ -102,7 +101,7 @@ final class AmqpConnectionState {
     private let onOutput: (ClientOutput) -> Void
     private(set) var channels: [UInt16: AmqpChannel] = [:]
     /// Commands that wait for memory, or for the client to read. The session bounds their bytes.
-    private var backlog: ArraySlice<Command> = []
+    private var backlog: Deque<Command> = []
     private var output: ClientOutput?
     /// Channels with confirms to send.
     private(set) var channelsWithConfirms: [AmqpChannel] = []
@@ -119,6 +118,12 @@ final class AmqpConnectionState {
     /// A cache of granted permissions, valid for one revision.
     private var permissionCache: (revision: Int, permissions: Set<Permission>) = (0, [])
     private(set) var isBlocked = false
+    /// The temporary queue whose leader has blocked this connection's next publish.
+    private var blockingQueue: QueueHandle?
+    /// The part of `unsentBytes` that counts against the memory budget here, because no leader has counted it.
+    private var uncreditedBytes = 0 {
+        didSet { engine.node.memory.reserve(uncreditedBytes - oldValue, for: .deliveries) }
+    }
     private var isPostponed = false
     /// The client has sent connection.close and is waiting for close-ok.
     private var isClosing = false
@@ -252,20 +257,22 @@ final class AmqpConnectionState {
     // MARK: From the session
 
     func receive(_ commands: [Command]) {
-        backlog += commands
+        backlog.append(contentsOf: commands)
         processCommands()
     }
 
     func countSent(_ count: Int) {
         unsentBytes -= count
+        if uncreditedBytes > 0 { uncreditedBytes = max(0, min(uncreditedBytes, unsentBytes - DeliveryCredit.step)) }
         processCommands()
-        returnCredit(atLeast: AmqpConnectionState.creditStep)
+        returnCredit(atLeast: DeliveryCredit.step)
     }
 
     /// Closes the connection, requeues its unacked messages and deletes its exclusive queues.
     func end(_ reason: ClientOutput.End? = nil) {
         guard !hasEnded else { return }
         hasEnded = true
+        uncreditedBytes = 0
         backlog = []
         engine.messageMemory.used += publishingBytes
         for channel in sortedChannels { remove(channel) }
@@ -298,14 +305,15 @@ final class AmqpConnectionState {
     // MARK: Commands
 
     private func processCommands() {
-        let lastStep = engine.routingSteps + AmqpEngine.routingStepsPerIteration
         while !isBlocked, !isPostponed, !isClosing, unsentBytes < maxUnsentBytes,
             let command = backlog.first
         {
-            guard engine.routingSteps < lastStep else { return postpone() }
+            guard engine.work.isWithin(engine.commandSlice) else { return postpone() }
+            engine.work.spend(1)
             if case .close = command.method.kind, channels.values.contains(where: \.isSuspended) { return }
             if let channel = channels[command.channel], channel.isSuspended {
-                channel.backlog.append(backlog.removeFirst())
+                channel.backlog.append(command)
+                backlog.removeFirst()
                 continue
             }
             if command.content != nil, let alarm = engine.alarm { return block(alarm) }
@@ -317,8 +325,28 @@ final class AmqpConnectionState {
                 fail(channels[command.channel], error: error.at(command.method.id))
             }
         }
-        if backlog.isEmpty { backlog = [] }
     }
+
+    /// Returns whether a publish to `queues` may proceed. If not, the command is handled again later.
+    func admit(_ command: Command, to queues: [QueueDefinition]) throws(AmqpError) -> Bool {
+        if let full = queues.first(where: { $0.temporaryHome != nil && engine.queueHandle(of: $0).blocksPublishers }) {
+            guard !isInternal else {
+                throw AmqpError(
+                    .preconditionFailed, explanation: "\(full.title) is full (martlet.amqp.queues.max.bytes)")
+            }
+            blockingQueue = engine.queueHandle(of: full)
+            block("low on memory")
+        } else if !engine.hasMemory(toPublishTo: queues) {
+            isPostponed = true
+            engine.after(MemoryBudget.retryDelay) { [self] in engine.postpone(self) }
+        } else {
+            return true
+        }
+        backlog.prepend(command)
+        return false
+    }
+
+    var isBlockedByQueue: Bool { blockingQueue?.blocksPublishers ?? false }
 
     private func postpone() {
         guard !isPostponed else { return }
@@ -335,7 +363,7 @@ final class AmqpConnectionState {
     /// Resumes the commands that were queued behind a suspended method.
     func resume(_ commands: [Command]) {
         guard !hasEnded else { return }
-        backlog.insert(contentsOf: commands, at: backlog.startIndex)
+        for command in commands.reversed() { backlog.prepend(command) }
         if !backlog.isEmpty { postpone() }
     }
 
@@ -415,7 +443,12 @@ final class AmqpConnectionState {
     /// Records a delivery whose bytes must be credited back to the leader.
     func addPendingCredit(_ memoryBytes: Int, to leader: NodeId) {
         pendingCredit[leader, default: 0] += memoryBytes
-        if pendingCredit[leader, default: 0] >= AmqpConnectionState.creditStep { updateOutput { _ in } }
+        if pendingCredit[leader, default: 0] >= DeliveryCredit.step { updateOutput { _ in } }
+    }
+
+    /// Accounts for a message that is sent without credit: a basic.get response or a return.
+    func countUncredited(_ memoryBytes: Int) {
+        if memoryBytes > 2 * DeliveryCredit.step, !isInternal, !hasEnded { uncreditedBytes += memoryBytes }
     }
 
     func countParked(_ memoryBytes: Int) {
@@ -438,11 +471,6 @@ final class AmqpConnectionState {
     private func block(_ reason: ShortString) {
         isBlocked = true
         updateOutput { _ in }
-        // Avoid a deadlock: the commits would wait behind this publish, which waits for the memory that their
-        // transactions hold.
-        for channel in sortedChannels where !channel.uncommittedMessages.isEmpty && engine.messageMemory.isExceeded {
-            fail(channel, error: AmqpChannel.transactionTooLarge.at(.basicPublish))
-        }
         if parameters.supportsBlockedNotify {
             send(Frame.method(.connectionBlocked, on: 0) { $0.write(shortString: reason) })
         }
@@ -450,6 +478,7 @@ final class AmqpConnectionState {
     }
 
     func unblock() {
+        blockingQueue = nil
         isBlocked = false
         updateOutput { _ in }
         if parameters.supportsBlockedNotify { send(Frame.method(.connectionUnblocked, on: 0)) }
@@ -487,7 +516,7 @@ final class AmqpConnectionState {
 
     func flush() {
         for channel in exchange(&channelsWithConfirms, with: []) { channel.sendConfirms() }
-        returnCredit(atLeast: AmqpConnectionState.creditStep)
+        returnCredit(atLeast: DeliveryCredit.step)
         guard var pending = output.take() else { return }
         pending.isBlocked = isBlocked
         pending.chunks = AmqpConnectionState.coalesced(pending.chunks)

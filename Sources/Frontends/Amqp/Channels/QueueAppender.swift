@@ -15,7 +15,7 @@ import MetadataService
 import Records
 
 /// The outcome of a publish, ordered from best to worst.
-enum PublishOutcome: Comparable {
+package enum PublishOutcome: Comparable {
     case stored
     /// The queue is full.
     case rejected
@@ -23,35 +23,12 @@ enum PublishOutcome: Comparable {
     case failed
 }
 
-/// Limits the bytes in flight to each broker. Each batch is a copy, and one message may go to thousands of queues.
-final class InFlightByteLimiter {
-    private static let maxBytes = 32 << 20
-
-    private var bytesInFlight: [NodeId: Int] = [:]
-    private var waiting: [NodeId: [QueueHandle]] = [:]
-
-    /// If this returns false, `handle` is flushed once capacity is available.
-    func checkCapacity(for node: NodeId, orWake handle: QueueHandle) -> Bool {
-        guard bytesInFlight[node, default: 0] >= InFlightByteLimiter.maxBytes else { return true }
-        if !exchange(&handle.isAwaitingCapacity, with: true) { waiting[node, default: []].append(handle) }
-        return false
-    }
-
-    func acquire(_ memoryBytes: Int, for node: NodeId) { bytesInFlight[node, default: 0] += memoryBytes }
-
-    func release(_ memoryBytes: Int, for node: NodeId) {
-        bytesInFlight[node, default: 0] -= memoryBytes
-        guard bytesInFlight[node, default: 0] < InFlightByteLimiter.maxBytes / 2 else { return }
-        for handle in waiting.removeValue(forKey: node) ?? [] {
-            handle.isAwaitingCapacity = false
-            handle.markDue()
-        }
-    }
-}
-
 final class QueueAppender {
     /// The size limit for a batch of more than one message.
     static let maxBatchBytes = 256 << 10
+
+    /// The fixed cost of a batch, in `WorkMeter` units.
+    private static let workPerBatch = 10
 
     private typealias Item = (message: Message, completion: (PublishOutcome) -> Void)
 
@@ -112,6 +89,7 @@ final class QueueAppender {
         var next = inFlight ?? InFlightBatch(number: engine.nextSerial(), items: takeBatch())
         let memoryBytes = next.memoryBytes
         engine.inFlightLimiter.acquire(memoryBytes, for: leader)
+        engine.work.spend(next.items.reduce(QueueAppender.workPerBatch) { $0 + $1.message.workUnits })
         var builder = RecordBatchBuilder(capacity: memoryBytes)
         if let producerId {
             builder.producerId = producerId

@@ -9,6 +9,7 @@
 
 import Basics
 import Environment
+import MetadataService
 import Monitoring
 
 final class QueueHandle {
@@ -21,6 +22,11 @@ final class QueueHandle {
 
     /// How long to wait for a responsive leader.
     static let timeout = Duration.seconds(30)
+
+    /// The estimated memory of an unacked message's entries here and in its channel.
+    private static let bytesPerUnacked = 208
+    /// Lets the leader apply a huge acknowledgement over several event-loop iterations.
+    private static let maxDispositionBatch = 10_000
 
     private struct PendingRequest {
         let number: Int64
@@ -57,6 +63,9 @@ final class QueueHandle {
     private var isBackingOff = false
     private var backoff = Duration.zero
     private(set) var isDeleted = false
+    /// Whether the leader has asked publishers to wait.
+    private(set) var blocksPublishers = false
+    private var reservedBytes = 0
     /// Whether the handle is on the wait list of `InFlightByteLimiter`.
     var isAwaitingCapacity = false
     /// Whether the handle is in the current `Linger` round.
@@ -136,6 +145,15 @@ final class QueueHandle {
     func trackUnacked(_ ref: MessageRef, consumer: Int64) {
         unacked[UnackedKey(id: ref.id, consumer: consumer)] = ref
         deliveryEpoch = location?.epoch
+        updateReservedMemory()
+    }
+
+    /// Rounds down, so that most messages do not take the budget's lock.
+    private func updateReservedMemory() {
+        let bytes = unacked.count / 32 * 32 * QueueHandle.bytesPerUnacked
+        guard bytes != reservedBytes else { return }
+        engine.node.memory.reserve(bytes - exchange(&reservedBytes, with: bytes), for: .unacked)
+        unacked.shrinkIfSparse()
     }
 
     /// Settles a delivery. Acks and rejects of a durable queue are kept for replay until the leader has stored them.
@@ -150,6 +168,8 @@ final class QueueHandle {
             dispositionBatch = ([], consumer, disposition)
         }
         dispositionBatch?.ids.append(id)
+        if dispositionBatch?.ids.count == QueueHandle.maxDispositionBatch { sendDispositions() }
+        updateReservedMemory()
         markDue()
     }
 
@@ -205,6 +225,7 @@ final class QueueHandle {
         isAwaitingCapacity = false
         location = newLocation
         attachmentEpoch = nil
+        blocksPublishers = false
         dispositionBatch = nil
         appender.cancelAttempt()
         guard needsAttachment || force else { return }
@@ -236,6 +257,7 @@ final class QueueHandle {
     /// Drops the attachment. `flush` attaches again after an exponential backoff.
     private func detach() {
         attachmentEpoch = nil
+        blocksPublishers = false
         appender.cancelAttempt()
         guard !isBackingOff else { return }
         isBackingOff = true
@@ -281,6 +303,7 @@ final class QueueHandle {
             if let index = pendingRequests.firstIndex(where: { $0.number == number }) {
                 pendingRequests.remove(at: index).completion(.responded(response))
             }
+        case .flow(let isBlocked): blocksPublishers = isBlocked
         case .truncated(let end): dropTruncatedMessages(from: end)
         case .consumerDisplaced(let id):
             consumers[id]?.channel.client.forceClose("another consumer has taken over \(queue.title)")
@@ -305,7 +328,9 @@ final class QueueHandle {
     func handleQueueDeleted() {
         isDeleted = true
         attachmentEpoch = nil
+        blocksPublishers = false
         unacked = [:]
+        updateReservedMemory()
         unpersistedDispositions = []
         appender.handleQueueDeleted()
         for (_, consumer) in exchange(&consumers, with: [:]).sorted(by: { $0.key < $1.key }) {

@@ -77,7 +77,9 @@ final class DefinitionTable {
         if previous?.brokers != view.image.brokers {
             for queue in queues.values where !hasLiveHomeBroker(queue) { abandon(queue) }
         }
-        let topics = changed.map { view.changedTopicIds.union($0.topics) } ?? Set(view.image.topics.keys)
+        // A queue's share group has the name of its topic.
+        let groupTopics = changed?.groups.compactMap { view.image.topicIds[$0] } ?? []
+        let topics = changed.map { view.changedTopicIds.union($0.topics + groupTopics) } ?? Set(view.image.topics.keys)
         // Apply deletions first, because a new topic may reuse the name.
         for id in topics where view.image.topics[id] == nil { updateTopic(id, name: nil) }
         for id in topics { if let topic = view.image.topics[id] { updateTopic(id, name: topic.name) } }
@@ -201,7 +203,9 @@ final class DefinitionTable {
     private func updateTopic(_ id: Uuid, name: String?) {
         let created = name.flatMap { name in
             name.hasPrefix("queue")
-                ? QueueDefinition(topic: name, id: id, values: image?.configuration(.topic, name: name) ?? [:]) : nil
+                ? QueueDefinition(
+                    topic: name, id: id, values: image?.configuration(.topic, name: name) ?? [:],
+                    group: image?.configuration(.group, name: name) ?? [:]) : nil
         }
         if let existing = queues[id] {
             guard let created, created.declared.kind == existing.declared.kind, existing.temporaryHome == nil else {

@@ -28,12 +28,19 @@ final class QueueDefinition {
     var policies: (user: ShortString?, operatorPolicy: ShortString?)
     /// The leader epoch in which this broker decided to delete the queue.
     var deletionEpoch: LeaderEpoch?
-    /// Nil until this broker has recorded traffic as the queue's leader.
-    private(set) var recordedTraffic: QueueTraffic?
+    /// Counted while this broker leads the queue.
+    let traffic = QueueTraffic()
 
-    private init?(_ id: Uuid, declaration: QueueDeclaration, home: Home?, topic: QueueConfiguration?) {
+    /// Nil until this broker has recorded traffic as the queue's leader.
+    var recordedTraffic: QueueTraffic? { traffic.lastUse == .distantFuture ? nil : traffic }
+
+    private init?(
+        _ id: Uuid, declaration: QueueDeclaration, home: Home?, topic: QueueConfiguration?,
+        group: [String: String] = [:]
+    ) {
         guard var declared = try? QueueSettings(declaration, isNamed: true) else { return nil }
         if let topic { declared.apply(topic) }
+        declared.apply(group: group)
         self.id = id
         self.declaration = declaration
         self.temporaryHome = home
@@ -54,7 +61,7 @@ final class QueueDefinition {
 
     /// Returns nil if the topic is not a valid queue or stream. `values` are the topic's setting overrides. A stream
     /// has an AMQP declaration but not the topic's queue flag, and other queue types must have that flag.
-    convenience init?(topic name: String, id: Uuid, values: [String: String]) {
+    convenience init?(topic name: String, id: Uuid, values: [String: String], group: [String: String]) {
         let queue = QueueConfiguration(values)
         let queueName = ShortString(name.utf8.dropFirst(QueueDeclaration.topicPrefix.utf8.count))
         let declaration =
@@ -64,18 +71,18 @@ final class QueueDefinition {
                 arguments: [:])
         // Permission to create one topic must not allow claiming another queue's name.
         guard queue.isQueue || queue.isDeclared, declaration.topic == name, !declaration.isTemporary else { return nil }
-        self.init(id, declaration: declaration, home: nil, topic: queue)
+        self.init(id, declaration: declaration, home: nil, topic: queue, group: group)
         guard queue.isQueue != (declared.kind == .stream) else { return nil }
     }
 
     /// Returns the leader's traffic counters and updates the time of last use.
     func traffic(at now: Instant) -> QueueTraffic {
-        let traffic = recordedTraffic ?? QueueTraffic()
         traffic.lastUse = now
-        recordedTraffic = traffic
         return traffic
     }
 
+    /// Whether the queue has AMQP arguments or policies, which its leader enforces even without AMQP clients.
+    var hasAmqpRules: Bool { wasDeclaredOverAmqp || policies != (nil, nil) }
     var isPendingDeletion: Bool { deletionEpoch != nil }
     var name: ShortString { declaration.name }
     /// The metadata key under which a temporary queue is stored.

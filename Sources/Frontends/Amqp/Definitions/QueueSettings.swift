@@ -1,9 +1,10 @@
-// A queue's settings, resolved from its arguments and policy. Unknown arguments are ignored.
+// A queue's settings, resolved from its arguments, its policy, and the settings of its topic and share group. The
+// result applies to AMQP and Kafka clients alike. Unknown arguments are ignored.
 
 import Basics
 import Configuration
 
-struct QueueSettings {
+package struct QueueSettings: Sendable {
     enum Kind: String, CaseIterable {
         case classic, quorum, stream
 
@@ -71,12 +72,19 @@ struct QueueSettings {
     private(set) var hasSingleActiveConsumer = false
     /// How many times a message may be requeued. Quorum queues default to 20, and a negative argument means unlimited.
     private(set) var deliveryLimit = Int.max
-    private var hasDefaultDeliveryLimit = false
+    /// The share group's retry delays and dead-letter topic, which the share partition applies.
+    private(set) var retryDelays: String?
+    private(set) var deadLetterTopic: String?
+    /// The topic's limits, which the partition enforces in addition.
+    private(set) var topic = QueueConfiguration([:])
+    private(set) var sources = Sources()
+    let isAutoDelete: Bool
     private var requestsAtLeastOnce = false
 
     /// `isNamed` is false for a server-named queue.
     init(_ declaration: QueueDeclaration, isNamed: Bool) throws(AmqpError) {
         let validator = QueueArguments(declaration.arguments, of: declaration)
+        isAutoDelete = declaration.isAutoDelete
         kind = try validator.kind(isNamed: isNamed)
         try validator.rejectUnsupported(Kind.unsupportedArguments[kind] ?? [], for: kind)
         if let text = try validator.name("x-max-age") {
@@ -92,6 +100,7 @@ struct QueueSettings {
                 throw validator.invalid("x-overflow", reason: "invalid_overflow")
             }
             set(mode)
+            sources.overflow = .argument
         }
         deadLetterExchange = try validator.name("x-dead-letter-exchange")
         deadLetterKey = try validator.name("x-dead-letter-routing-key")
@@ -106,9 +115,16 @@ struct QueueSettings {
                 deliveryLimit = limit
             }
         }
-        hasDefaultDeliveryLimit = kind == .quorum && declaration.arguments["x-delivery-limit"] == nil
+        if declaration.arguments["x-delivery-limit"] != nil { sources.deliveryLimit = .argument }
         requestsAtLeastOnce = declaration.arguments["x-dead-letter-strategy"] == .text("at-least-once")
         consumerTimeout = declaration.arguments["x-consumer-timeout"]?.number.flatMap { $0 > 0 ? $0 : nil }
+    }
+
+    /// The settings of a durable queue with these arguments.
+    package init(arguments: FieldTable) throws(AmqpError) {
+        let declaration = QueueDeclaration(
+            name: "", isPassive: false, isDurable: true, isExclusive: false, isAutoDelete: false, arguments: arguments)
+        try self.init(declaration, isNamed: true)
     }
 
     /// Validates a client's declaration. Stored definitions skip these extra checks, so that a new rule cannot
@@ -153,6 +169,22 @@ struct QueueSettings {
     /// Whether a dead letter that no queue accepts is retried instead of dropped.
     var retriesDeadLetters: Bool { requestsAtLeastOnce && overflow == .reject }
 
+    func retriesDeadLetter(after outcome: PublishOutcome) -> Bool {
+        outcome == .failed || outcome == .rejected && retriesDeadLetters
+    }
+
+    /// As in RabbitMQ, a quorum queue without a delivery limit requeues at the back, so that a poison message cannot
+    /// block it. A retry delay has the same effect.
+    var requeuesAtBack: Bool { kind == .quorum && deliveryLimit == .max && retryDelays == nil }
+
+    /// The time from a message's arrival until it expires, in milliseconds.
+    func lifetime(of message: Message) -> Int64? {
+        // Messages published over AMQP already carry the policy TTL from their time of arrival.
+        let policyTtl = message.source == .kafka ? policyTimeToLive : nil
+        let lifetime = min(timeToLive ?? .max, message.timeToLive ?? .max, policyTtl ?? .max)
+        return lifetime < .max ? Int64(lifetime) : nil
+    }
+
     /// Maps a priority to a level. Higher levels are delivered first.
     func priorityLevel(of priority: Int?) -> Int {
         // Quorum queues treat priorities up to 4 as normal.
@@ -161,11 +193,34 @@ struct QueueSettings {
 
     /// Applies the topic's settings. The share partition enforces the topic's drop-head limit itself.
     mutating func apply(_ topic: QueueConfiguration) {
-        if let ttl = topic.ttl { timeToLive = min(timeToLive ?? .max, Int(ttl)) }
+        self.topic = topic
+        if let ttl = topic.ttl, ttl < timeToLive ?? .max {
+            timeToLive = Int(ttl)
+            sources.timeToLive = .topic
+        }
         if topic.rejectsOnOverflow, let maximum = topic.maxRecords {
             overflow = .reject
+            sources.overflow = .topic
+            if maximum < maxLength { sources.maxLength = .topic }
             maxLength = min(maxLength, maximum)
         }
+    }
+
+    /// Applies the settings that were set explicitly on the queue's share group. Arguments take precedence.
+    package mutating func apply(group overrides: [String: String]) {
+        guard kind != .stream, !overrides.isEmpty else { return }
+        let limit = BoundedSetting.shareDeliveryCountLimit.group
+        if sources.deliveryLimit == .default, let deliveries = overrides[limit.name].flatMap(parseInteger) {
+            deliveryLimit = max(0, deliveries - 1)
+            sources.deliveryLimit = .group
+        }
+        let mode = GroupKeys.shareReleaseBackoffMode.value(in: overrides)
+        if let delays = overrides[GroupKeys.shareRetryDelays.name], !delays.isEmpty {
+            retryDelays = delays
+        } else if mode == "fixed" || mode == "exponential" {
+            retryDelays = "\(GroupKeys.shareReleaseBackoffMs.value(in: overrides))ms, \(mode)"
+        }
+        deadLetterTopic = overrides[GroupKeys.errorsDeadletterqueueTopicName.name].flatMap { $0.isEmpty ? nil : $0 }
     }
 
     /// Applies a policy. The lower of two limits wins, and otherwise arguments take precedence. As exceptions, the
@@ -189,20 +244,27 @@ struct QueueSettings {
         if expiry <= Message.maxTtlMilliseconds {
             idleExpiry = min(idleExpiry ?? .milliseconds(expiry), .milliseconds(expiry))
         }
+        if lower(maxLength, "max-length") < maxLength { sources.maxLength = .policy }
+        if lower(maxBytes, "max-length-bytes") < maxBytes { sources.maxBytes = .policy }
         maxLength = lower(maxLength, "max-length")
         maxBytes = lower(maxBytes, "max-length-bytes")
         if arguments["x-overflow"] == nil || kind == .quorum,
             let mode = policy["overflow"]?.string.flatMap(Overflow.init)
         {
             set(mode)
+            sources.overflow = .policy
         }
         if arguments["x-dead-letter-strategy"] == nil {
             requestsAtLeastOnce = policy["dead-letter-strategy"] == .text("at-least-once")
         }
+        if deadLetterExchange == nil { sources.deadLetterExchange = .policy }
         deadLetterExchange = deadLetterExchange ?? policy["dead-letter-exchange"]?.shortString
         deadLetterKey = deadLetterKey ?? policy["dead-letter-routing-key"]?.shortString
         if kind == .quorum, policy["delivery-limit"]?.number != nil {
-            deliveryLimit = lower(hasDefaultDeliveryLimit ? .max : deliveryLimit, "delivery-limit")
+            let isArgument = sources.deliveryLimit == .argument
+            let limit = lower(isArgument ? deliveryLimit : .max, "delivery-limit")
+            if !isArgument || limit < deliveryLimit { sources.deliveryLimit = .policy }
+            deliveryLimit = limit
         }
     }
 }

@@ -8,7 +8,7 @@ import Environment
 
 final class AckFlushScheduler {
     private unowned let engine: AmqpEngine
-    private var queues: [WorkQueue] = []
+    private var queues: [WorkQueueDriver] = []
     private var start = Instant.distantFuture
 
     init(_ engine: AmqpEngine) { self.engine = engine }
@@ -16,8 +16,7 @@ final class AckFlushScheduler {
     /// The delay grows with the number of queues, because a state write costs several times as much as a message.
     private var deadline: Instant { start + .milliseconds(min(max(20, 4 * queues.count), 200)) }
 
-    func add(_ queue: WorkQueue) {
-        guard !exchange(&queue.isFlushScheduled, with: true) else { return }
+    func add(_ queue: WorkQueueDriver) {
         queues.append(queue)
         guard queues.count == 1 else { return }
         start = engine.loop.now
@@ -29,10 +28,7 @@ final class AckFlushScheduler {
             _ = engine.after(deadline - engine.loop.now) { [self] in flushWhenDue() }
             return
         }
-        for queue in exchange(&queues, with: []) where !queue.isClosed {
-            queue.isFlushScheduled = false
-            queue.flushNow {}
-        }
+        for queue in exchange(&queues, with: []) { queue.handle(.flushDue) }
     }
 
     /// Called at shutdown.

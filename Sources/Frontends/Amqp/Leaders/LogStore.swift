@@ -4,21 +4,31 @@
 
 import Basics
 import Bytes
+import Environment
 import Log
+import MetadataService
 import Partitions
 import Records
 import ShareGroups
 
 final class LogStore: QueueStore {
-    /// Priorities apply within this many messages of the oldest ready one.
+    /// Delivery waits until the priorities of this many messages are known. Later ones are read in the background.
     private static let lookahead: Int64 = 1_000_000
     /// Chunks read ahead per event-loop iteration.
     private static let chunksPerIteration = 16
-    private static let skippedOffsetsPerIteration = 10_000
+    private static let gapsPerIteration = 100
+
+    private struct Retry: Comparable {
+        let time: Instant
+        let id: Int64
+        let level: Int
+
+        static func < (left: Retry, right: Retry) -> Bool { (left.time, left.id) < (right.time, right.id) }
+    }
 
     private unowned let engine: AmqpEngine
     private let queue: QueueDefinition
-    private let log: QueueLog
+    let log: QueueLog
     private var cursor: QueueCursor?
     /// Stored upper bounds on the delivered offsets, which decide the `redelivered` flag after a failover.
     private(set) var reservation: DeliveryReservation?
@@ -27,8 +37,12 @@ final class LogStore: QueueStore {
     /// The ready messages below `indexEnd` whose priority level is above 0.
     private var index = ReadyIndex()
     private var indexEnd: Int64 = 0
-    /// Total body bytes of the ready messages below `countedEnd`.
-    private var byteCount = 0
+    private var reservedIndexBytes = 0
+    /// Messages that return to `index` when their retry delays end.
+    private var retrying = Heap<Retry>()
+    /// The number and body bytes of the ready messages below `countedEnd`, including any that others have taken since.
+    private var counted = (messages: 0, bytes: 0)
+    private var isRecounting = false
     private var countedEnd: Int64 = 0
 
     init(_ queue: QueueDefinition, log: QueueLog, possiblyDeliveredEnd: Int64, engine: AmqpEngine) {
@@ -60,46 +74,72 @@ final class LogStore: QueueStore {
         return true
     }
 
+    var isDurable: Bool { true }
+    /// When reads of the next message began to fail.
     var unreadableSince: Instant? { readyCount > 0 ? log.unreadableSince : nil }
+    /// Whether leadership was lost or the store must be reloaded.
     var hasEnded: Bool { log.hasEnded || cursor?.hasEnded ?? false }
     func mayDeliver() -> Bool { cursor?.confirmLeadership() ?? true }
     var readyCount: Int { cursor?.readyCount ?? 0 }
     var maxAcquired: Int { cursor?.maxAcquired ?? .max }
     var end: Int64 { cursor?.end ?? log.start }
 
-    func append(_ batch: ByteSlice, completion: @escaping (QueueAppendResult) -> Void) {
-        log.append(batch, completion: completion)
+    var reachedLimit: QueueLimit? {
+        guard queue.settings.maxPriority > 0, let cursor else { return nil }
+        if indexEnd < end, !hasIndexMemory { return .priorityMemory }
+        return index.first == nil || cursor.hasRunCapacity ? nil : .storedState
     }
 
     // MARK: Reading ahead
 
     /// Visits the records of ready messages from `next` up to `end`, advancing `next`. Returns whether the scan is
     /// complete.
-    private func scan(_ next: inout Int64, upTo end: Int64, visit: (Record) -> Void) -> Bool {
+    private func scan(
+        _ next: inout Int64, upTo end: Int64, maxChunks: Int = LogStore.chunksPerIteration, visit: (Record) -> Void
+    ) -> Bool {
         guard let cursor, let first = cursor.firstReady else { return true }
         next = max(next, first)
-        for _ in 0..<LogStore.chunksPerIteration {
+        for _ in 0..<maxChunks {
             guard next < end else { return true }
             guard let chunk = log.chunk(at: next) else { return false }
             let range = next..<min(chunk.range.upperBound, cursor.end)
             for record in chunk.records where range.contains(record.offset.rawValue) {
                 if cursor.deliveryCount(ofReady: record.offset.rawValue) != nil { visit(record) }
             }
+            engine.work.spend(Int(min(range.upperBound - next, Int64(chunk.records.count))) / 8)
             next = range.upperBound
         }
-        engine.leaders.markDue(queue.id)
-        return false
+        if next < end { engine.leaders.markDue(queue.id) }
+        return next >= end
     }
 
-    func readyByteCount() -> Int? {
-        // Share consumers and record deletion bypass this counter, so reset it when no messages are ready.
-        if readyCount == 0 { byteCount = 0 }
-        return scan(&countedEnd, upTo: end) { byteCount += $0.value?.count ?? 0 } ? max(0, byteCount) : nil
+    func readyByteCount(exactAbove threshold: Int) -> Int? {
+        if readyCount == 0 { counted = (0, 0) }
+        let isComplete = scan(&countedEnd, upTo: end) {
+            counted = (counted.messages + 1, counted.bytes + ($0.value?.count ?? 0))
+        }
+        guard isComplete else { return nil }
+        if exchange(&isRecounting, with: false) { counted.messages = min(counted.messages, readyCount) }
+        guard counted.bytes > threshold, counted.messages > readyCount else { return max(0, counted.bytes) }
+        // Kafka consumers or a record deletion have taken messages of unknown sizes.
+        counted = (0, 0)
+        countedEnd = 0
+        isRecounting = true
+        return readyByteCount(exactAbove: threshold)
     }
 
-    /// Indexes the priorities in the lookahead window starting at `first`. Returns whether the index is complete.
-    private func readPriorities(from first: Int64) -> Bool {
-        scan(&indexEnd, upTo: min(end, first + LogStore.lookahead)) { record in
+    /// A queue with an empty index may always extend it.
+    private var hasIndexMemory: Bool { reservedIndexBytes == 0 || engine.node.memory.allows(1, for: .priorityIndexes) }
+
+    private func reserveIndexMemory(_ bytes: Int) {
+        guard bytes != reservedIndexBytes else { return }
+        engine.node.memory.reserve(bytes - exchange(&reservedIndexBytes, with: bytes), for: .priorityIndexes)
+    }
+
+    /// Indexes the priorities below `end`, as far as memory allows. Returns false if more remain to be read.
+    private func readPriorities(upTo end: Int64, maxChunks: Int = LogStore.chunksPerIteration) -> Bool {
+        guard indexEnd < end, hasIndexMemory else { return true }
+        return scan(&indexEnd, upTo: end, maxChunks: maxChunks) { record in
             let level = queue.settings.priorityLevel(of: Message.priority(of: record))
             if level > 0 { index.insert(record.offset.rawValue, level: level) }
         }
@@ -111,11 +151,15 @@ final class LogStore: QueueStore {
     /// acknowledged and skipped.
     func first() -> MessageLookup {
         guard let cursor else { return .none }
-        for _ in 0..<LogStore.skippedOffsetsPerIteration {
+        for _ in 0..<LogStore.gapsPerIteration {
             guard var offset = cursor.firstReady else { return .none }
             if queue.settings.maxPriority > 0 {
-                guard readPriorities(from: offset) else { return .pending }
-                index.removeStale { cursor.deliveryCount(ofReady: $0) != nil }
+                guard readPriorities(upTo: min(end, offset + LogStore.lookahead)) else { return .pending }
+                while let retry = retrying.min, cursor.retryTime(of: retry.id) != retry.time {
+                    retrying.minPop()
+                    index.insert(retry.id, level: retry.level)
+                }
+                index.removeStale(isReady: isReady)
                 // Each out-of-order delivery adds offset ranges (runs) to the stored share state. At their limit, fall
                 // back to offset order.
                 if let highest = index.first, cursor.hasRunCapacity { offset = highest }
@@ -128,7 +172,7 @@ final class LogStore: QueueStore {
                     offset < reservation?.inherited.end(of: queue.settings.priorityLevel(of: entry.ref.priority))
                     ?? possiblyDeliveredEnd
                 return .found(entry)
-            case .none: if cursor.acquire(offset) { cursor.finish([offset], cause: nil) }
+            case .none: cursor.skip(offset..<log.endOfGap(at: offset))
             }
         }
         engine.leaders.markDue(queue.id)
@@ -137,9 +181,15 @@ final class LogStore: QueueStore {
 
     func acquiredMessage(_ id: Int64) -> MessageLookup { id < end ? log.message(at: id) : .pending }
 
+    func isReady(_ id: Int64) -> Bool { cursor?.deliveryCount(ofReady: id) != nil }
+
+    func acquireDiscarded(max count: Int) -> (ids: [Int64], reason: DeadLetter.Reason)? {
+        cursor?.acquireDiscarded(max: count).map { (Array($0.offsets), DeadLetter.Reason($0.cause)) }
+    }
+
     func acquire(_ ref: MessageRef) -> Bool {
         guard cursor?.acquire(ref.id) ?? false else { return false }
-        if ref.id < countedEnd { byteCount -= ref.bodyBytes }
+        if ref.id < countedEnd { counted = (counted.messages - 1, counted.bytes - ref.bodyBytes) }
         return true
     }
 
@@ -148,9 +198,14 @@ final class LogStore: QueueStore {
     func release(_ refs: [MessageRef], wereSent: Bool) {
         cursor?.release(refs.map(\.id), wereSent: wereSent)
         for ref in refs {
-            if ref.id < countedEnd { byteCount += ref.bodyBytes }
+            if ref.id < countedEnd { counted = (counted.messages + 1, counted.bytes + ref.bodyBytes) }
             let level = queue.settings.priorityLevel(of: ref.priority)
-            if ref.id < indexEnd, level > 0 { index.insert(ref.id, level: level) }
+            guard level > 0 else { continue }
+            if let time = cursor?.retryTime(of: ref.id) {
+                retrying.insert(Retry(time: time, id: ref.id, level: level))
+            } else if ref.id < indexEnd {
+                index.insert(ref.id, level: level)
+            }
         }
         guard !wereSent else { return }
         for ref in refs.sorted(by: { $0.id > $1.id }) where cursor?.deliveryCount(ofReady: ref.id) == 0 {
@@ -163,12 +218,15 @@ final class LogStore: QueueStore {
     func purge() {
         cursor?.purge()
         index = ReadyIndex()
-        byteCount = 0
+        counted = (0, 0)
     }
 
     func finishIteration() {
         cursor?.publishChanges()
-        log.trimCache()
+        guard queue.settings.maxPriority > 0 else { return }
+        if readyCount == 0 { index = ReadyIndex() }
+        if indexEnd < end { _ = readPriorities(upTo: end, maxChunks: 1) }
+        reserveIndexMemory(index.memoryBytes)
     }
 
     func persist(completion: @escaping (Result<Void, ShareResult>) -> Void) {
@@ -177,12 +235,36 @@ final class LogStore: QueueStore {
 
     func close() {
         log.close()
+        reserveIndexMemory(0)
         reservation = nil
         cursor.take()?.close()
     }
+
+    // MARK: Delivery bounds
+
+    func reserveDelivery(of ref: MessageRef) -> Bool {
+        reservation?.reserve(ref.id, level: queue.settings.priorityLevel(of: ref.priority)) ?? true
+    }
+
+    func recordDelivery(of ref: MessageRef) {
+        reservation?.recordDelivery(ref.id, level: queue.settings.priorityLevel(of: ref.priority))
+    }
+
+    var hasReservation: Bool { reservation?.isActive ?? false }
+    func releaseReservation() { reservation?.release {} }
+    func adopt(_ handover: DeliveryBounds) { reservation?.adopt(handover) }
 }
 
 extension DeadLetter.Reason {
+    fileprivate init(_ cause: DeadLetterCause) {
+        switch cause {
+        case .rejected: self = .rejected
+        case .expired: self = .expired
+        case .overflow: self = .maxLength
+        case .tooManyDeliveries: self = .deliveryLimit
+        }
+    }
+
     fileprivate var cause: DeadLetterCause {
         switch self {
         case .rejected: .rejected

@@ -13,6 +13,7 @@ import ClusterImage
 import DataPath
 import Environment
 import Log
+import MetadataService
 import Monitoring
 import Partitions
 import ReplicaManagement
@@ -34,76 +35,7 @@ protocol QueueLeader: AnyObject {
     func close()
 }
 
-/// A leader's view of one broker's `QueueHandle`, for one attachment epoch.
-final class AttachedBroker {
-    let node: NodeId
-    let attachmentEpoch: Int64
-    private let queue: Uuid
-    private unowned let engine: AmqpEngine
-    /// False once the broker has reattached or been dropped.
-    fileprivate(set) var isAttached = true
-    /// Unacked messages per consumer, as the attached broker sees them. Excludes basic.get (consumer ID 0).
-    private(set) var unackedCounts: [Int64: Int] = [:]
-    /// The number of acks and rejects received. `storedCount` of them have been confirmed to the broker as stored.
-    var dispositionCount = 0
-    var storedCount = 0
-    /// Rejected messages whose dead letters are not yet stored, each with the number of preceding dispositions.
-    var rejections: [Int64: Int] = [:]
-    /// Flush requests, each waiting until `count` dispositions are stored.
-    var flushes: [(count: Int, respond: () -> Void)] = []
-
-    fileprivate init(_ node: NodeId, attachmentEpoch: Int64, of queue: Uuid, engine: AmqpEngine) {
-        self.node = node
-        self.attachmentEpoch = attachmentEpoch
-        self.queue = queue
-        self.engine = engine
-    }
-
-    func countUnacked(_ change: Int, by consumer: Int64) {
-        let count = unackedCounts[consumer, default: 0] + change
-        unackedCounts[consumer] = count > 0 && consumer != 0 ? count : nil
-    }
-
-    func send(_ event: QueueEvent) {
-        if isAttached {
-            engine.peerTransport.send(.event(queue: queue, attachmentEpoch: attachmentEpoch, event), to: node)
-        }
-    }
-}
-
-final class AttachedBrokers {
-    fileprivate var byNode: [NodeId: AttachedBroker] = [:]
-
-    var all: [AttachedBroker] { byNode.values.sorted { $0.node < $1.node } }
-}
-
-/// The queue leader's view of a consumer.
-final class LeaderConsumer {
-    let broker: AttachedBroker
-    var options: ConsumerOptions
-    /// When the consumer was registered with this leader.
-    let registeredAt: Timestamp
-
-    init(_ broker: AttachedBroker, options: ConsumerOptions, registeredAt: Timestamp) {
-        self.broker = broker
-        self.options = options
-        self.registeredAt = registeredAt
-    }
-
-    var unackedCount: Int { broker.unackedCounts[options.id] ?? 0 }
-}
-
 final class QueueLeaders {
-    /// Bounded because each delivery may scan all consumers of the queue.
-    static let maxConsumers = 10_000
-    /// Deliveries to a connection pause at this many unread bytes.
-    private static let maxUnreadBytes = 256 << 10
-
-    private struct ClientKey: Hashable {
-        let node: NodeId
-        let client: UInt64
-    }
-
     private unowned let engine: AmqpEngine
     private var leaders: [Uuid: any QueueLeader] = [:]
     /// The last epoch in which this broker led each queue.
@@ -114,21 +46,23 @@ final class QueueLeaders {
     /// changed.
     private var awaitingLeadership: Set<Uuid> = []
     /// Leaders that have work, in order and as a set.
-    private var due: [Uuid] = []
+    private var due: Deque<Uuid> = []
     private var dueSet: Set<Uuid> = []
-    private var unreadBytes: [ClientKey: Int] = [:]
     /// The queues that are waiting for credit from each connection.
-    private var starved: [ClientKey: Set<Uuid>] = [:]
+    private var starved: [DeliveryCredit.Client: Set<Uuid>] = [:]
     /// A pseudorandom rotation of the starved queues, so that one cannot take all of a connection's credit.
     private var starvedRotation = 0
-    /// Bytes cached by all queue logs. `cachingLogCount` is the number of logs that cached chunks in the last second.
-    var cachedBytes = 0
-    var cachingLogCount = 0
+    let credit: DeliveryCredit
+    let heldUp: HeldUpQueues
+    let chunkCache: ChunkCache
     let ackFlushScheduler: AckFlushScheduler
 
     init(_ engine: AmqpEngine) {
         self.engine = engine
         ackFlushScheduler = AckFlushScheduler(engine)
+        credit = DeliveryCredit(memory: engine.node.memory)
+        heldUp = HeldUpQueues(engine)
+        chunkCache = ChunkCache(engine)
     }
 
     var hasWork: Bool { !due.isEmpty }
@@ -141,7 +75,10 @@ final class QueueLeaders {
     }
 
     func process() {
-        for id in exchange(&due, with: []) {
+        let slice = engine.work.slice()
+        for _ in 0..<due.count {
+            guard engine.work.isWithin(slice), let id = due.popFirst() else { return }
+            engine.work.spend(1)
             dueSet.remove(id)
             guard let leader = leaders[id] else { continue }
             guard leader.hasEnded else {
@@ -151,6 +88,11 @@ final class QueueLeaders {
             close(id)
             engine.after(.milliseconds(100)) { self.updateLeadership([id]) }
         }
+    }
+
+    /// Lets one leader work ahead of its turn.
+    func processNow(_ id: Uuid) {
+        if let leader = leaders[id], !leader.hasEnded { leader.process() } else { markDue(id) }
     }
 
     // MARK: Leadership
@@ -163,9 +105,11 @@ final class QueueLeaders {
             guard let queue else {
                 lastLedEpochs[id] = nil
                 handovers[id] = nil
+                engine.groups.setPolicy(nil, ofQueue: id)
                 continue
             }
-            guard leaders[id] != nil || queue.wasDeclaredOverAmqp && engine.location(of: queue)?.node == engine.nodeId
+            updatePolicy(of: queue)
+            guard leaders[id] != nil || queue.hasAmqpRules && engine.location(of: queue)?.node == engine.nodeId
             else {
                 continue
             }
@@ -173,13 +117,23 @@ final class QueueLeaders {
         }
     }
 
+    /// Passes the queue's effective settings to both dispatchers: its AMQP leader and its share partition.
+    private func updatePolicy(of queue: QueueDefinition) {
+        machine(of: queue)?.settings = queue.settings
+        guard queue.temporaryHome == nil, queue.settings.kind != .stream else { return }
+        let isUsed = queue.hasAmqpRules || leaders[queue.id] != nil
+        engine.groups.setPolicy(isUsed ? queue.settings.sharePolicy : nil, ofQueue: queue.id)
+    }
+
+    private func machine(of queue: QueueDefinition) -> WorkQueue? { (leaders[queue.id] as? WorkQueueDriver)?.machine }
+
     /// Returns the queue's leader, starting it if needed. Nil if this broker does not lead the queue.
     private func leader(of queue: QueueDefinition) -> (any QueueLeader)? {
         if let existing = leaders[queue.id] { return existing }
         guard let location = engine.location(of: queue), location.node == engine.nodeId else { return nil }
         if queue.temporaryHome != nil {
-            leaders[queue.id] = WorkQueue(
-                queue, store: MemoryStore(queue, engine: engine), reattachEpoch: nil, engine: engine)
+            let store = MemoryStore(name: queue.name, settings: queue.settings, memory: engine.temporaryQueueMemory)
+            leaders[queue.id] = WorkQueueDriver(queue, storage: .memory(store), reattachEpoch: nil, engine: engine)
         } else if let replica = engine.context.view.topic(queue.id)?.replicas[0], let state = replica.leader,
             state.epoch == location.epoch
         {
@@ -192,9 +146,10 @@ final class QueueLeaders {
             let isSameEpoch = lastLedEpochs.updateValue(state.epoch, forKey: queue.id) == state.epoch
             let possiblyDeliveredEnd = isSameEpoch ? end : state.epochStart.rawValue
             let isFirst = !isSameEpoch && state.epoch.rawValue == 0 && state.epochStart == .zero
-            leaders[queue.id] = WorkQueue(
-                queue, store: LogStore(queue, log: log, possiblyDeliveredEnd: possiblyDeliveredEnd, engine: engine),
-                reattachEpoch: isFirst ? nil : state.epoch, engine: engine)
+            let store = LogStore(queue, log: log, possiblyDeliveredEnd: possiblyDeliveredEnd, engine: engine)
+            leaders[queue.id] = WorkQueueDriver(
+                queue, storage: .log(store), reattachEpoch: isFirst ? nil : state.epoch, engine: engine)
+            updatePolicy(of: queue)
         }
         return leaders[queue.id]
     }
@@ -202,34 +157,35 @@ final class QueueLeaders {
     private func close(_ id: Uuid) {
         guard let leader = leaders.removeValue(forKey: id) else { return }
         for broker in leader.attachedBrokers.all {
-            broker.send(.detached)
-            broker.isAttached = false
+            send(.detached, of: id, to: broker)
+            leader.attachedBrokers.detach(broker.node)
         }
-        if let bounds = (leader as? WorkQueue)?.store.reservation?.handover { handovers[id] = bounds }
+        heldUp.remove(id)
+        if let bounds = (leader as? WorkQueueDriver)?.logStore?.reservation?.handover { handovers[id] = bounds }
         leader.close()
     }
 
     /// Sends the exact delivery bounds to a new leader. Its reattach request can arrive before the metadata that names
     /// it.
     func handOver(_ id: Uuid, to node: NodeId, in epoch: LeaderEpoch) {
-        if let current = leaders[id] as? WorkQueue, lastLedEpochs[id] ?? epoch < epoch {
-            current.isHandingOver = true
-            if let bounds = current.store.reservation?.handover { handovers[id] = bounds }
+        if let current = leaders[id] as? WorkQueueDriver, lastLedEpochs[id] ?? epoch < epoch {
+            current.machine.isHandingOver = true
+            if let bounds = current.logStore?.reservation?.handover { handovers[id] = bounds }
         }
         guard let bounds = handovers[id], engine.peerTransport.supportsQueueRecovery(node) else { return }
         engine.peerTransport.send(.handover(queue: id, bounds), to: node)
     }
 
     func receive(handover bounds: DeliveryBounds, of id: Uuid, from node: NodeId) {
-        (leaders[id] as? WorkQueue)?.handovers[node] = bounds
+        (leaders[id] as? WorkQueueDriver)?.handle(.handover(bounds, from: node))
     }
 
     /// Stops all deliveries and stores the exact delivery bounds before a graceful shutdown.
     func prepareHandover(_ completion: @escaping () -> Void) {
-        let queues = leaders.sorted { $0.key < $1.key }.compactMap { $0.value as? WorkQueue }
+        let queues = leaders.sorted { $0.key < $1.key }.compactMap { $0.value as? WorkQueueDriver }
         gather(queues) { queue, done in
-            queue.isHandingOver = true
-            guard let reservation = queue.store.reservation, reservation.isActive else { return done(()) }
+            queue.machine.isHandingOver = true
+            guard let reservation = queue.logStore?.reservation, reservation.isActive else { return done(()) }
             reservation.release { done(()) }
         } completion: { (_: [Void]) in
             completion()
@@ -239,6 +195,7 @@ final class QueueLeaders {
     func closeAll() {
         for id in leaders.keys.sorted() { close(id) }
         ackFlushScheduler.close()
+        chunkCache.close()
     }
 
     // MARK: Statistics
@@ -249,16 +206,17 @@ final class QueueLeaders {
         var length = AmqpSample.Queue(vhost: queue.declaration.host.description, name: queue.name.description)
         length.consumers = leaders[queue.id]?.consumerCount ?? 0
         length.deadLetters = queue.recordedTraffic?.deadLetterCount ?? 0
-        if queue.temporaryHome != nil, let leader = leaders[queue.id] as? WorkQueue {
-            length.ready = leader.store.readyCount
+        if queue.temporaryHome != nil, let leader = machine(of: queue) {
+            length.ready = leader.readyCount
             length.unacknowledged = leader.unacked.count
         } else if let replica = engine.context.view.topic(queue.id)?.replicas[0] {
             let (ready, acquired, members) =
                 queue.declared.kind == .stream
                 ? (Int(max(0, replica.highWatermark - replica.log.startOffset)), 0, 0)
                 : engine.groups.length(ofQueue: replica)
-            length.ready = ready
-            length.unacknowledged = acquired
+            let requeuedCount = machine(of: queue)?.requeuedAtBack.count ?? 0
+            length.ready = ready + requeuedCount
+            length.unacknowledged = max(0, acquired - requeuedCount)
             length.consumers += members
         }
         return length
@@ -266,12 +224,12 @@ final class QueueLeaders {
 
     var stalls: [QueueStall] {
         leaders.values.compactMap { leader in
-            guard let queue = leader as? WorkQueue else { return nil }
+            guard let queue = leader as? WorkQueueDriver else { return nil }
             let topic = queue.queue.declaration.topic
-            if let since = queue.store.unreadableSince {
+            if let since = queue.logStore?.unreadableSince {
                 return QueueStall(topic, operation: .read, for: engine.loop.now - since)
             }
-            return queue.deadLettersFailingSince.flatMap {
+            return queue.machine.deadLetters.failingSince.flatMap {
                 QueueStall(topic, operation: .deadLetter, for: engine.loop.now - $0)
             }
         }
@@ -280,10 +238,26 @@ final class QueueLeaders {
     /// The broker ID and consumer ID of the single active consumer, or nil if the queue has none.
     func activeConsumer(of queue: QueueDefinition) -> String? {
         guard queue.settings.hasSingleActiveConsumer else { return nil }
-        return (leaders[queue.id] as? WorkQueue)?.consumers.first.map { "\($0.broker.node) \($0.options.id)" }
+        return machine(of: queue)?.consumers.first.map { "\($0.broker.node) \($0.options.id)" }
+    }
+
+    /// The `timestamp` property of the next message, in seconds. Nil if it has none, or has not been read yet.
+    func headTimestamp(of queue: QueueDefinition) -> Int? {
+        guard let machine = machine(of: queue), machine.readyCount > 0 else { return nil }
+        return machine.waitingHead.timestamp
+    }
+
+    /// The fraction of recent time during which the consumers could take a new message immediately.
+    func consumerCapacity(of queue: QueueDefinition) -> Double? {
+        machine(of: queue).map { $0.consumers.isEmpty ? 0 : $0.consumerCapacity.fraction(at: engine.loop.now) }
     }
 
     // MARK: Peer messages
+
+    func send(_ event: QueueEvent, of id: Uuid, to broker: AttachedBroker) {
+        guard broker.isAttached else { return }
+        engine.peerTransport.send(.event(queue: id, attachmentEpoch: broker.attachmentEpoch, event), to: broker.node)
+    }
 
     func receive(_ call: QueueCall, for id: Uuid, attachmentEpoch: Int64, from node: NodeId) {
         if case .attach(let attachment) = call {
@@ -295,19 +269,16 @@ final class QueueLeaders {
                 return engine.peerTransport.send(
                     .event(queue: id, attachmentEpoch: attachmentEpoch, .truncated(end: end)), to: node)
             }
-            leader.attachedBrokers.byNode.updateValue(
-                AttachedBroker(node, attachmentEpoch: attachmentEpoch, of: id, engine: engine), forKey: node)?
-                .isAttached = false
+            leader.attachedBrokers.attach(
+                AttachedBroker(
+                    node, attachmentEpoch: attachmentEpoch,
+                    supportsDisplacement: engine.peerTransport.supportsQueueRecovery(node)))
         }
-        guard let leader = leaders[id], let broker = leader.attachedBrokers.byNode[node],
+        guard let leader = leaders[id], let broker = leader.attachedBrokers[node],
             broker.attachmentEpoch == attachmentEpoch
         else {
             return
         }
-        if case .attach(let attachment) = call {
-            for delivery in attachment.unackedDeliveries { broker.countUnacked(1, by: delivery.consumer) }
-        }
-        if case .settle(let ids, let consumer, _) = call { broker.countUnacked(-ids.count, by: consumer) }
         leader.receive(call, from: broker)
         markDue(id)
     }
@@ -329,10 +300,10 @@ final class QueueLeaders {
     }
 
     func removeBroker(_ node: NodeId) {
-        unreadBytes = unreadBytes.filter { $0.key.node != node }
+        credit.removeBroker(node)
         starved = starved.filter { $0.key.node != node }
         for (id, leader) in leaders.sorted(by: { $0.key < $1.key }) {
-            leader.attachedBrokers.byNode.removeValue(forKey: node)?.isAttached = false
+            leader.attachedBrokers.detach(node)
             leader.removeBroker(node)
             markDue(id)
         }
@@ -340,30 +311,12 @@ final class QueueLeaders {
 
     // MARK: Flow control
 
-    /// Whether the consumer has prefetch capacity and credit. If it lacks credit, the queue is woken when credit
-    /// arrives.
-    func hasCapacity(_ consumer: LeaderConsumer, in id: Uuid) -> Bool {
-        guard consumer.options.prefetch == 0 || consumer.unackedCount < consumer.options.prefetch,
-            consumer.broker.isAttached
-        else { return false }
-        let key = ClientKey(node: consumer.broker.node, client: consumer.options.client)
-        guard unreadBytes[key, default: 0] >= QueueLeaders.maxUnreadBytes else { return true }
-        starved[key, default: []].insert(id)
-        return false
-    }
+    func wake(_ id: Uuid, onCreditFrom client: DeliveryCredit.Client) { starved[client, default: []].insert(id) }
 
-    func deliver(_ entry: QueuedMessage, to consumer: LeaderConsumer) {
-        consumer.broker.countUnacked(1, by: consumer.options.id)
-        unreadBytes[ClientKey(node: consumer.broker.node, client: consumer.options.client), default: 0] +=
-            entry.message.memoryBytes
-        consumer.broker.send(
-            .deliver(consumer: consumer.options.id, client: consumer.options.client, entry))
-    }
-
-    func credit(_ count: Int, to client: UInt64, of node: NodeId) {
-        let key = ClientKey(node: node, client: client)
-        let remaining = unreadBytes[key, default: 0] - count
-        unreadBytes[key] = remaining > 0 ? remaining : nil
+    func receiveCredit(_ count: Int, to client: UInt64, of node: NodeId) {
+        let key = DeliveryCredit.Client(node: node, id: client)
+        credit.receiveCredit(count, from: key)
+        heldUp.memoryReleased()
         guard let waiting = starved.removeValue(forKey: key) else { return }
         starvedRotation = Int(truncatingIfNeeded: stableHash([1], seed: UInt64(starvedRotation)) >> 1)
         for id in waiting.sorted().rotated(by: starvedRotation) { markDue(id) }

@@ -15,9 +15,8 @@ import Records
 import ReplicaManagement
 
 final class QueueLog {
-    /// Cached chunks per log. `maxCachedBytes` limits the total over all logs.
+    /// Cached chunks per log. `ChunkCache` limits the total over all logs.
     private static let maxChunks = (ofQueue: 3, ofStream: 4)
-    private static let maxCachedBytes = 32 << 20
     /// Bytes per read. In-memory reads are cheap, so active queues divide `sharedReadBytes` among them. Streams use the
     /// maximum, because their consumers would evict each other's smaller chunks sooner.
     private static let readSizes = (16 << 10)...(128 << 10)
@@ -30,8 +29,9 @@ final class QueueLog {
     /// Ordered from least to most recently used.
     private var chunks: [Chunk] = []
     private var isReading = false
-    private var isEvictionScheduled = false
-    private var wasUsed = false
+    /// Whether `ChunkCache` knows this log, and whether it was read since the last check.
+    var isInCache = false
+    var wasUsed = false
     private var lastReadOffset: Int64 = -1
     private(set) var unreadableSince: Instant?
     private var growthWatch: Partition.WatchToken?
@@ -60,6 +60,7 @@ final class QueueLog {
                 if case .stored(let base, _, _) = operation.parts[0].result { cacheIfNext(batch, at: base) }
                 completion(operation.parts[0].result.map(QueueLog.appendResult) ?? .retry)
             })
+        operation.isFromBroker = true
         operation.append(batch, to: 0, of: engine.context.view.topic(queue.id))
         operation.startWaiting()
     }
@@ -112,13 +113,19 @@ final class QueueLog {
         if offset == lastReadOffset + 1, !isStream,
             let index = chunks.firstIndex(where: { $0.range.upperBound == offset })
         {
-            engine.leaders.cachedBytes -= chunks.remove(at: index).byteCount
+            engine.leaders.chunkCache.cachedBytes -= chunks.remove(at: index).byteCount
         }
         guard let chunk = chunk(at: offset) else { return .pending }
         lastReadOffset = offset
         return chunk.record(at: offset).map {
             .found(QueuedMessage(id: offset, message: Message.of($0, in: queue.name), arrival: $0.timestamp))
         } ?? .none
+    }
+
+    /// Returns the next offset that may have a message, after `message(at:)` found none at `offset`.
+    func endOfGap(at offset: Int64) -> Int64 {
+        guard let chunk = chunks.last(where: { $0.range.contains(offset) }) else { return max(start, offset + 1) }
+        return max(offset + 1, chunk.record(from: offset)?.offset.rawValue ?? chunk.range.upperBound)
     }
 
     /// Returns the chunk that contains `offset`, or nil while it is being read.
@@ -131,20 +138,32 @@ final class QueueLog {
         guard !isReading else { return nil }
         let log = replica.log
         let range = Offset(offset)..<Offset(max(end, offset + 1))
-        let share = isStream ? .max : QueueLog.sharedReadBytes / max(1, engine.leaders.cachingLogCount)
+        let share = isStream ? .max : QueueLog.sharedReadBytes / max(1, engine.leaders.chunkCache.logCount)
         let size = min(max(share, QueueLog.readSizes.lowerBound), QueueLog.readSizes.upperBound)
         if let chunk = try? Chunk(log, offsets: range, maxBytes: size, access: .memoryOnly) { return cache(chunk) }
         isReading = true
-        engine.context.runOnPool(
-            { Result { try Chunk(log, offsets: range, maxBytes: QueueLog.readSizes.upperBound, access: .mayBlock) } },
-            completion: finishReading)
+        engine.leaders.chunkCache.beginRead { [self] in
+            engine.context.runOnPool(
+                {
+                    Result {
+                        try Chunk(log, offsets: range, maxBytes: QueueLog.readSizes.upperBound, access: .mayBlock)
+                    }
+                },
+                completion: finishReading)
+        }
         return nil
     }
 
     private func finishReading(_ result: Result<Chunk, any Error>) {
-        var delay = Duration.zero
+        defer { engine.leaders.chunkCache.finishRead() }
+        guard !engine.isClosed else { return }
+        let delay: Duration
         switch result {
-        case .success(let chunk): _ = cache(chunk)
+        case .success(let chunk):
+            _ = cache(chunk)
+            isReading = false
+            // Use the chunk before another log's read can evict it.
+            return engine.leaders.processNow(queue.id)
         case .failure(LogReadError.offsetOutOfRange): delay = .milliseconds(10)
         case .failure(LogReadError.storage(.notDownloaded)), .failure(StorageError.notDownloaded):
             delay = LoopContext.remoteRetryDelay
@@ -168,32 +187,18 @@ final class QueueLog {
     private func cache(_ chunk: Chunk) -> Chunk {
         unreadableSince = nil
         let maxCount = isStream ? QueueLog.maxChunks.ofStream : QueueLog.maxChunks.ofQueue
-        if chunks.count >= maxCount { engine.leaders.cachedBytes -= chunks.removeFirst().byteCount }
+        if chunks.count >= maxCount { engine.leaders.chunkCache.cachedBytes -= chunks.removeFirst().byteCount }
         chunks.append(chunk)
-        engine.leaders.cachedBytes += chunk.byteCount
-        scheduleEviction()
+        engine.leaders.chunkCache.cachedBytes += chunk.byteCount
+        wasUsed = true
+        engine.work.spend(chunk.byteCount / 8192)
+        engine.leaders.chunkCache.didCache(in: self)
         return chunk
     }
 
-    /// Drops the cached chunks after a second without use.
-    private func scheduleEviction() {
-        guard !isEvictionScheduled else { return }
-        isEvictionScheduled = true
-        wasUsed = false
-        engine.leaders.cachingLogCount += 1
-        engine.after(.seconds(1)) { [self] in
-            isEvictionScheduled = false
-            engine.leaders.cachingLogCount -= 1
-            if wasUsed { scheduleEviction() } else { evictAll() }
-        }
+    func evictAll() {
+        engine.leaders.chunkCache.cachedBytes -= exchange(&chunks, with: []).reduce(0) { $0 + $1.byteCount }
     }
-
-    private func evictAll() {
-        engine.leaders.cachedBytes -= exchange(&chunks, with: []).reduce(0) { $0 + $1.byteCount }
-    }
-
-    /// Drops this log's chunks if the shared cache is over its limit.
-    func trimCache() { if engine.leaders.cachedBytes > QueueLog.maxCachedBytes, !isReading { evictAll() } }
 
     func close() {
         evictAll()
@@ -254,12 +259,17 @@ final class Chunk: Sendable {
     }
 
     func record(at offset: Int64) -> Record? {
+        record(from: offset).flatMap { $0.offset.rawValue == offset ? $0 : nil }
+    }
+
+    /// The first record at or after `offset`.
+    func record(from offset: Int64) -> Record? {
         var low = 0
         var high = records.count
         while low < high {
             let middle = (low + high) / 2
             if records[middle].offset.rawValue < offset { low = middle + 1 } else { high = middle }
         }
-        return low < records.count && records[low].offset.rawValue == offset ? records[low] : nil
+        return low < records.count ? records[low] : nil
     }
 }

@@ -1,5 +1,5 @@
 // The leader of a RabbitMQ-style stream: a log that each consumer reads from its own offset. Acknowledgements only free
-// prefetch capacity, which `QueueLeaders` tracks; they remove nothing. Offsets are not stored: each consumer's broker
+// prefetch capacity, which `AttachedBroker` tracks; they remove nothing. Offsets are not stored: each consumer's broker
 // sends them when it attaches to a new leader.
 //
 // Owner: the queue loop.
@@ -30,6 +30,7 @@ final class StreamLeader: QueueLeader {
     let attachedBrokers = AttachedBrokers()
     /// The consumers, each with its next offset.
     private var readers: [(consumer: LeaderConsumer, next: Int64)] = []
+    private var reachedLimit: QueueLimit?
     private var isUpdatingRetention = false
 
     init(_ queue: QueueDefinition, log: QueueLog, engine: AmqpEngine) {
@@ -45,6 +46,8 @@ final class StreamLeader: QueueLeader {
         func leaderConsumer(_ id: Int64) -> LeaderConsumer? {
             readers.first { $0.consumer.broker === broker && $0.consumer.options.id == id }?.consumer
         }
+        let send = { [self] event in engine.leaders.send(event, of: queue.id, to: broker) }
+        broker.countUnacked(in: call)
         switch call {
         case .attach(let attachment):
             removeBroker(broker.node)
@@ -57,7 +60,7 @@ final class StreamLeader: QueueLeader {
         case .append(let number, let batch, _):
             log.append(batch) { [self] result in
                 queue.countAppend(batch, result: result, at: engine.loop.now)
-                broker.send(.appended(number: number, result))
+                send(.appended(number: number, result))
             }
         case .settle: break
         case .cancel(let id): readers.removeAll { $0.consumer.broker === broker && $0.consumer.options.id == id }
@@ -65,18 +68,18 @@ final class StreamLeader: QueueLeader {
         case .request(let number, .consume(let options)):
             resolveStartOffset(options.start, for: broker) { [self] start in
                 guard broker.isAttached else { return }
-                let hasCapacity = readers.count < QueueLeaders.maxConsumers
+                let hasCapacity = readers.count < LeaderConsumer.maxPerQueue
                 if hasCapacity {
                     readers.append(
                         (LeaderConsumer(broker, options: options, registeredAt: engine.node.wallClock), start))
                 }
-                broker.send(
+                send(
                     .response(
                         number: number, QueueResponse(start: start, rejection: hasCapacity ? nil : .tooManyConsumers)))
                 engine.leaders.markDue(queue.id)
             }
         case .request(let number, _):
-            broker.send(
+            send(
                 .response(
                     number: number,
                     QueueResponse(readyCount: Int(max(0, log.end - log.start)), consumerCount: readers.count)))
@@ -156,26 +159,37 @@ final class StreamLeader: QueueLeader {
 
     func process() {
         applyRetentionPolicy()
-        guard !readers.isEmpty else { return }
+        guard !readers.isEmpty else { return engine.leaders.heldUp.remove(queue.id) }
+        let before = readers.map(\.next)
         log.watch(above: log.replica.highWatermark.rawValue)
         let end = log.end
         for index in readers.indices {
             readers[index].next = serve(readers[index].consumer, from: readers[index].next, upTo: end)
         }
-        log.trimCache()
+        engine.leaders.heldUp.set(reachedLimit.take(), for: queue, hasProgressed: readers.map(\.next) != before)
     }
 
     /// Delivers messages while the consumer has capacity, and returns its next offset.
     private func serve(_ consumer: LeaderConsumer, from first: Int64, upTo end: Int64) -> Int64 {
+        let credit = engine.leaders.credit
         var next = max(first, log.start)
-        for _ in 0..<StreamLeader.offsetsPerIteration {
-            guard next < end, engine.leaders.hasCapacity(consumer, in: queue.id) else { return next }
+        for _ in 0..<max(1, min(StreamLeader.offsetsPerIteration, WorkMeter.unitsPerSlice / readers.count)) {
+            guard next < end, consumer.hasPrefetchCapacity else { return next }
+            guard credit.hasCredit(consumer.client) else {
+                engine.leaders.wake(queue.id, onCreditFrom: consumer.client)
+                return next
+            }
             switch log.message(at: next) {
             case .pending: return next
             case .none: break
             case .found(let entry):
+                guard credit.hasMemory(for: entry.message) else {
+                    reachedLimit = .deliveryMemory
+                    return next
+                }
+                engine.work.spend(entry.message.workUnits)
                 queue.traffic(at: engine.loop.now).delivered.add(1, at: engine.loop.now)
-                engine.leaders.deliver(entry, to: consumer)
+                engine.leaders.send(credit.delivery(of: entry, to: consumer), of: queue.id, to: consumer.broker)
             }
             next += 1
         }

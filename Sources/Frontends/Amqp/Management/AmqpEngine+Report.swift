@@ -161,6 +161,7 @@ extension AmqpEngine {
         sample.hasMemoryAlarm = messageMemory.isExceeded
         sample.hasDiskAlarm = !diskAlarms.isEmpty
         sample.stalls = stalls
+        sample.heldUpQueues = leaders.heldUp.samples
         sample.queues = table.queues.values.compactMap(leaders.length)
         return sample
     }

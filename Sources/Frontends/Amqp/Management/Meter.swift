@@ -30,7 +30,7 @@ struct Meter {
 }
 
 /// A queue's message counters, recorded while this broker leads it.
-final class QueueTraffic {
+package final class QueueTraffic {
     static let metricNames = ["publish", "deliver", "get", "deliver_get", "redeliver", "ack"]
 
     var published = Meter()
@@ -44,6 +44,8 @@ final class QueueTraffic {
     var deadLetterCount = 0
     /// `.distantFuture` until the first use.
     var lastUse = Instant.distantFuture
+
+    package init() {}
 
     /// The metrics in `metricNames`.
     func messageStats(at now: Instant) -> FieldTable {

@@ -3,8 +3,8 @@
 
 import Basics
 
-struct DeadLetter {
-    enum Reason: String {
+package struct DeadLetter {
+    package enum Reason: String {
         case rejected
         case expired
         case maxLength = "maxlen"
@@ -64,4 +64,9 @@ struct DeadLetter {
         guard case .array(let values) = headers["x-death"] else { return [] }
         return values.compactMap { if case .table(let table) = $0 { table } else { nil } }
     }
+}
+
+extension Message {
+    /// Whether the broker has published this message to a dead-letter exchange.
+    var isDeadLetter: Bool { source == .amqp && (try? Properties(properties))?.headers?["x-death"] != nil }
 }

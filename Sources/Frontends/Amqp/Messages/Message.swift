@@ -8,12 +8,12 @@
 //
 // A record without the `amqp` header comes from a Kafka client. It becomes a persistent message with string headers.
 
-import Basics
-import Bytes
+package import Basics
+package import Bytes
 import Configuration
 import Records
 
-final class Message: Sendable {
+package final class Message: Sendable {
     enum Source {
         case amqp
         /// Published by a client with an `x-death` header, which is reset if the message is dead-lettered again.
@@ -42,7 +42,7 @@ final class Message: Sendable {
     let keys: [ShortString]
     /// The properties in wire format.
     let properties: ByteSlice
-    let body: ByteSlice
+    package let body: ByteSlice
     let priority: Int?
     /// The TTL in milliseconds, measured from the message's arrival in a queue.
     let timeToLive: Int?
@@ -187,23 +187,23 @@ final class Message: Sendable {
 }
 
 /// The message metadata needed to requeue it.
-struct MessageRef: Sendable {
+package struct MessageRef: Sendable {
     /// The position in the queue. For a topic-backed queue, the offset.
-    let id: Int64
-    let bodyBytes: Int
-    let priority: Int?
+    package let id: Int64
+    package let bodyBytes: Int
+    package let priority: Int?
 }
 
 /// A message in one queue.
-struct QueuedMessage: Sendable {
-    let id: Int64
-    let message: Message
-    var arrival = Timestamp.none
+package struct QueuedMessage: Sendable {
+    package let id: Int64
+    package let message: Message
+    package var arrival = Timestamp.none
     /// How many times the message has been requeued.
-    var requeueCount = 0
+    package var requeueCount = 0
     /// A former leader of the queue may have delivered it.
-    var isPossiblyDelivered = false
+    package var isPossiblyDelivered = false
 
-    var ref: MessageRef { MessageRef(id: id, bodyBytes: message.body.count, priority: message.priority) }
-    var isRedelivered: Bool { requeueCount > 0 || isPossiblyDelivered }
+    package var ref: MessageRef { MessageRef(id: id, bodyBytes: message.body.count, priority: message.priority) }
+    package var isRedelivered: Bool { requeueCount > 0 || isPossiblyDelivered }
 }

@@ -143,6 +143,7 @@ struct PeerMessageReader {
         case 4: try .dispositionsStored(count: Int(id()))
         case 5: try .consumerDisplaced(consumer: number())
         case 6: try .truncated(end: id())
+        case 7: try .flow(isBlocked: number() != 0)
         default: throw MalformedPeerMessage()
         }
     }
@@ -288,6 +289,7 @@ extension ByteWriter {
         case .dispositionsStored(let count): put(4, Int64(count))
         case .consumerDisplaced(let consumer): put(5, consumer)
         case .truncated(let end): put(6, end)
+        case .flow(let isBlocked): put(7, Int64(isBlocked ? 1 : 0))
         }
     }
 

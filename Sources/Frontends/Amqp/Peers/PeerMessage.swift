@@ -6,8 +6,8 @@
 // higher attachment epoch. The handle chooses that epoch; it is not a Raft term or leader epoch. A `number` correlates
 // a request with its response, and `client` is a connection ID.
 
-import Basics
-import Bytes
+package import Basics
+package import Bytes
 import ShareGroups
 
 enum PeerMessage {
@@ -34,7 +34,7 @@ enum PeerMessage {
 }
 
 /// How a channel settles a delivery.
-enum Disposition: Int64 {
+package enum Disposition: Int64 {
     case acknowledged
     case requeued
     case rejected
@@ -43,11 +43,11 @@ enum Disposition: Int64 {
 
     /// Whether the disposition is resent to new leaders until stored. Requeues are not, because a leader requeues every
     /// message that no attachment lists as unacked.
-    var mustBeStored: Bool { self == .acknowledged || self == .rejected }
+    package var mustBeStored: Bool { self == .acknowledged || self == .rejected }
 }
 
 /// The starting position of a stream consumer.
-enum StreamStart {
+package enum StreamStart {
     case next
     /// The last batch.
     case last
@@ -56,30 +56,42 @@ enum StreamStart {
 }
 
 /// The consumer settings that a queue leader needs.
-struct ConsumerOptions {
+package struct ConsumerOptions {
     /// Positive, and unique within the consumer's broker.
-    let id: Int64
-    let client: UInt64
+    package let id: Int64
+    package let client: UInt64
     /// The limit on unacked messages. Zero means unlimited.
-    var prefetch: Int
-    let priority: Int
-    let isExclusive: Bool
+    package var prefetch: Int
+    package let priority: Int
+    package let isExclusive: Bool
     /// A stream consumer's position. For a queue consumer, `.offset` holds its rank in the subscription order.
-    var start = StreamStart.next
+    package var start: StreamStart
+
+    package init(id: Int64, client: UInt64, prefetch: Int, priority: Int, isExclusive: Bool, start: StreamStart = .next)
+    {
+        self.id = id
+        self.client = client
+        self.prefetch = prefetch
+        self.priority = priority
+        self.isExclusive = isExclusive
+        self.start = start
+    }
 }
 
 /// A broker's complete state for a queue. It replaces the leader's state for that broker.
-struct Attachment {
-    var consumers: [ConsumerOptions] = []
+package struct Attachment {
+    package var consumers: [ConsumerOptions] = []
     /// The unacked messages, each with its consumer ID, or 0 for basic.get.
-    var unackedDeliveries: [(ref: MessageRef, consumer: Int64)] = []
+    package var unackedDeliveries: [(ref: MessageRef, consumer: Int64)] = []
     /// Acks and rejects that no leader has confirmed as durable. The receiver applies them again.
-    var unpersistedDispositions: [(id: Int64, Disposition)] = []
+    package var unpersistedDispositions: [(id: Int64, Disposition)] = []
     /// The leader epoch whose log these offsets refer to. Needs `ClusterFeature.queueRecovery`.
-    var deliveryEpoch: LeaderEpoch?
+    package var deliveryEpoch: LeaderEpoch?
+
+    package static var empty: Attachment { Attachment() }
 }
 
-enum QueueRequest {
+package enum QueueRequest {
     /// Gets the message and consumer counts, and marks the queue as used.
     case count
     case get
@@ -92,7 +104,7 @@ enum QueueRequest {
 }
 
 /// A message from a `QueueHandle` to the queue leader.
-enum QueueCall {
+package enum QueueCall {
     case attach(Attachment)
     /// Appends a record batch. The flag marks a retry of a batch that the log may already contain.
     case append(number: Int64, ByteSlice, isRetry: Bool)
@@ -102,23 +114,23 @@ enum QueueCall {
     case request(number: Int64, QueueRequest)
 }
 
-struct QueueResponse {
-    enum Rejection: Int64 {
+package struct QueueResponse {
+    package enum Rejection: Int64 {
         case exclusiveUse = 1
         case tooManyConsumers
     }
 
-    var readyCount = 0
-    var consumerCount = 0
+    package var readyCount = 0
+    package var consumerCount = 0
     /// A stream consumer's start offset, or a queue consumer's rank in the subscription order.
-    var start: Int64 = 0
-    var rejection: Rejection?
+    package var start: Int64 = 0
+    package var rejection: Rejection?
     /// The message returned by basic.get.
-    var entry: QueuedMessage?
+    package var entry: QueuedMessage?
 }
 
 /// The leader's response to an append.
-enum QueueAppendResult {
+package enum QueueAppendResult {
     case stored
     /// Nothing was stored. The messages at these batch indices would fit; the others are rejected.
     case full(fittingIndices: [Int])
@@ -130,7 +142,7 @@ enum QueueAppendResult {
 }
 
 /// A message from the queue leader to a `QueueHandle`.
-enum QueueEvent {
+package enum QueueEvent {
     /// The sender does not lead the queue, or has stopped its leader. The handle must reattach.
     case detached
     case appended(number: Int64, QueueAppendResult)
@@ -144,4 +156,6 @@ enum QueueEvent {
     /// Rejects an attachment that refers to messages at or after `end`, which were truncated from the log. The handle
     /// must drop them and reattach.
     case truncated(end: Int64)
+    /// Whether publishers must wait before routing to this temporary queue. Needs `ClusterFeature.largeQueues`.
+    case flow(isBlocked: Bool)
 }

@@ -18,11 +18,6 @@ struct Route {
     var delays: [Delay] = []
 
     var isEmpty: Bool { queues.isEmpty && delays.isEmpty }
-
-    /// One route per queue or delayed exchange, with that destination's ID.
-    var parts: [(id: Uuid, route: Route)] {
-        delays.map { ($0.exchange.id, Route(queues: [], delays: [$0])) } + queues.map { ($0.id, Route(queues: [$0])) }
-    }
 }
 
 final class VirtualHost {

@@ -90,7 +90,7 @@ package final class QueueCursor {
     /// Requeues acquired records. If `wereSent` is false, the delivery does not count as an attempt.
     package func release(_ offsets: [Int64], wereSent: Bool) {
         hasChanged = true
-        partition.window.release(held: QueueCursor.ranges(offsets), wereSent: wereSent)
+        partition.window.release(held: QueueCursor.ranges(offsets), wereSent: wereSent, moment: partition.moment)
     }
 
     /// Acknowledges acquired records. With a `cause`, they are dead-lettered if the share group has a dead-letter
@@ -98,6 +98,24 @@ package final class QueueCursor {
     package func finish(_ offsets: [Int64], cause: DeadLetterCause?) {
         hasChanged = true
         partition.window.finish(held: QueueCursor.ranges(offsets), cause: cause)
+    }
+
+    package func retryTime(of offset: Int64) -> Instant? { partition.window.retryTime(of: offset) }
+
+    /// Acquires the next records that wait for the queue's dead-letter exchange.
+    package func acquireDiscarded(max count: Int) -> (offsets: ClosedRange<Int64>, cause: DeadLetterCause)? {
+        guard partition.policy?.hasDeadLetterExchange ?? false, let next = partition.window.nextDeadLetters(max: count)
+        else { return nil }
+        partition.window.acquireArchiving(next.range, cause: next.cause)
+        return (next.range, next.cause)
+    }
+
+    /// Completes offsets that have no message, such as transaction markers.
+    package func skip(_ offsets: Range<Int64>) {
+        hasChanged = true
+        let last = max(offsets.lowerBound, min(offsets.upperBound, end) - 1)
+        partition.window.extend(through: last)
+        partition.window.archiveMissing(offsets.lowerBound...last)
     }
 
     private static func ranges(_ offsets: [Int64]) -> [ClosedRange<Int64>] {

@@ -52,7 +52,7 @@ final class QueueRetention {
     /// Call after the share partition or the log has changed.
     func update() {
         if !queue.rejectsOnOverflow, let maximum = queue.maxRecords { partition.dropOldest(keeping: maximum) }
-        if queue.maxBytes != nil { measure() }
+        if queue.maxBytes ?? partition.policy?.publishLimits?.bytes ?? .max < .max { measure() }
         if queue.isQueue { recordCompletion() }
         progress.virtualBacklogStart = Offset(partition.window.backlogStart + partition.gapCount)
         report()

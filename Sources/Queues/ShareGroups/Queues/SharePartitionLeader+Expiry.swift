@@ -26,7 +26,13 @@ extension SharePartitionLeader {
     func readExpiries() {
         // Read the end first: a TTL header is recorded before its record becomes readable.
         let end = readableEnd.rawValue
-        if queue.ttl == nil, !hasStaleExpiries, window.expiryScanEnd >= replica.ttlHeadersEnd.rawValue {
+        // Without Kafka consumers, the AMQP leader's check at the head of the queue is enough.
+        if readsPolicyTtls != (policy != nil && !group.sessions.isEmpty) {
+            readsPolicyTtls.toggle()
+            if readsPolicyTtls { window.invalidateExpiries() }
+        }
+        if queue.ttl == nil, !readsPolicyTtls, !hasStaleExpiries, window.expiryScanEnd >= replica.ttlHeadersEnd.rawValue
+        {
             return window.skipExpiries(upTo: end)
         }
         window.updateLogStart(replica.log.startOffset.rawValue)
@@ -48,11 +54,13 @@ extension SharePartitionLeader {
     func readTraits(from next: Int64, count: Int) {
         let limit = readableEnd
         let ttl = queue.ttl
+        let policyTtls = (readsPolicyTtls, policy?.queueTtl ?? .max)
         guard !isReadingTraits, traitsError == nil, next < limit.rawValue else { return }
         isReadingTraits = true
         let reader = TraitReader(
             log: replica.log, range: Offset(next)..<limit, maxRecords: min(count, TraitReader.maxRecords),
-            isReadCommitted: group.settings.isReadCommitted, ttl: ttl)
+            isReadCommitted: group.settings.isReadCommitted, ttl: ttl,
+            lifetime: readsPolicyTtls ? policy?.lifetime : nil)
         runTraitRead(at: Offset(next), work: reader.read) { [self] found in
             if case .failure(.log(.storage(.notDownloaded))) = found {
                 _ = loop.schedule(at: loop.now + LoopContext.remoteRetryDelay) { [self] in
@@ -65,7 +73,10 @@ extension SharePartitionLeader {
             isReadingTraits = false
             hasReadTraits = true
             switch found {
-            case .success(let found): if ttl == queue.ttl { add(found, from: next) }
+            case .success(let found):
+                if ttl == queue.ttl, policyTtls == (readsPolicyTtls, policy?.queueTtl ?? .max) {
+                    add(found, from: next)
+                }
             // The log start offset advanced during the read.
             case .failure(.log(.offsetOutOfRange)) where replica.log.startOffset.rawValue > next: break
             case .failure(.record) where !window.settings.ordersByKeyOrPriority && ttl == nil: skipBatch(at: next)

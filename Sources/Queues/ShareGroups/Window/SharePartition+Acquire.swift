@@ -173,7 +173,9 @@ extension SharePartition {
 
 extension ShareSettings {
     /// Whether a record with this many failures may be a poison message. Such records are delivered apart from others.
-    func isPoisonSuspect(after failureCount: Int16) -> Bool { failureCount >= max(2, (deliveryCountLimit + 1) / 2) }
+    func isPoisonSuspect(after failureCount: Int16) -> Bool {
+        failureCount >= max(2, deliveryCountLimit - deliveryCountLimit / 2)
+    }
 
     /// Returns how many suspected records to deliver together, given that the last attempt had `count`; nil if they are
     /// not suspected.

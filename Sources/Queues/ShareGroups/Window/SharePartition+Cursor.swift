@@ -8,7 +8,7 @@
 // backoff. A held record is one that the cursor has acquired.
 
 import Basics
-import CoordinatorKit
+package import CoordinatorKit
 
 extension SharePartition {
     /// A holder ID that no share session uses.
@@ -25,9 +25,12 @@ extension SharePartition {
         return run.status.deliveryCount
     }
 
-    /// Returns false if the record is not ready.
+    /// Returns false if the record is not available. A retry delay does not matter: a broker that reattaches may report
+    /// an ack for a record that was requeued meanwhile.
     package mutating func acquireForCursor(_ offset: Int64) -> Bool {
-        guard let count = deliveryCount(ofReady: offset) else { return false }
+        guard let (state, count) = offset < endOffset ? state(of: offset) : (.available, 0), state == .available else {
+            return false
+        }
         var held = InFlightState()
         held.state = .acquired
         held.holder = SharePartition.cursorHolder
@@ -47,13 +50,15 @@ extension SharePartition {
         return true
     }
 
-    /// Requeues acquired records. If `wereSent` is false, the delivery count is rolled back.
-    package mutating func release(held ranges: [ClosedRange<Int64>], wereSent: Bool) {
+    /// Requeues acquired records after the retry delay. If `wereSent` is false, the delivery does not count.
+    package mutating func release(held ranges: [ClosedRange<Int64>], wereSent: Bool, moment: Moment) {
+        let settings = settings
+        let seed = ranges.first?.lowerBound ?? 0
         changeHeld(ranges) { status in
             status.state = .available
             status.holder = 0
             status.lockDeadline = .none
-            if !wereSent { status.deliveryCount -= 1 }
+            if wereSent { settings.delay(&status, seed: seed, moment: moment) } else { status.deliveryCount -= 1 }
         }
     }
 
@@ -62,9 +67,27 @@ extension SharePartition {
         let settings = settings
         changeHeld(ranges) { status in
             if let cause, settings.hasDeadLetters { return settings.discard(&status, cause: cause) }
+            // Only `archived` can replace a stored `archiving` state.
+            let wasArchiving = status.cause != nil
             status.archive()
-            status.state = .acknowledged
+            if !wasArchiving { status.state = .acknowledged }
         }
+    }
+
+    /// Acquires records that wait to be dead-lettered. They remain `archiving` in the stored state until `finish`.
+    mutating func acquireArchiving(_ range: ClosedRange<Int64>, cause: DeadLetterCause) {
+        runs.change([range], range: { $0 }) { status, _ in
+            status.state = .acquired
+            status.holder = SharePartition.cursorHolder
+            status.lockDeadline = .distantFuture
+            status.cause = cause
+        }
+    }
+
+    /// When the record's retry delay ends; nil if it has none.
+    func retryTime(of offset: Int64) -> Instant? {
+        guard let run = runs.run(from: offset), run.first <= offset, run.status.isDelayed else { return nil }
+        return run.status.notBefore
     }
 
     private mutating func changeHeld(_ ranges: [ClosedRange<Int64>], change: (inout InFlightState) -> Void) {

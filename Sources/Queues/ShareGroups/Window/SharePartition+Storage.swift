@@ -143,7 +143,7 @@ extension ShareSettings {
             outcome.cause = .rejected
         case .release, .renew:
             outcome.exemptDeliveryCount = min(status.exemptDeliveryCount, .max - 1) + (status.hasUnstoredAccept ? 1 : 0)
-            if !status.hasUnstoredAccept, status.failureCount >= deliveryCountLimit {
+            if !status.hasUnstoredAccept, status.failureCount >= deliveryCountLimit, deliveryCountLimit < .max {
                 outcome.state = hasDeadLetters ? .archiving : .archived
                 outcome.cause = .tooManyDeliveries
                 return outcome

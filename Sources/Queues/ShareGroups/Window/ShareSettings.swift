@@ -35,6 +35,7 @@ package enum ShareRetryPolicy: Hashable, Sendable {
 package struct ShareSettings: Hashable, Sendable {
     /// The acquisition lock timeout.
     package var lockDuration: Duration = .seconds(30)
+    /// `Int16.max` is unlimited.
     package var deliveryCountLimit: Int16 = 5
     /// The limit of in-flight records (`share.partition.max.record.locks`).
     package var maxInFlight = 2000

@@ -34,7 +34,7 @@ import Testing
         while !unacked.isEmpty {
             for (index, offset) in unacked.sorted().shuffled(using: &random).enumerated() {
                 if index % 3 == 2 {
-                    harness.window.release(held: [offset...offset], wereSent: true)
+                    harness.window.release(held: [offset...offset], wereSent: true, moment: harness.moment)
                     _ = harness.window.acquireForCursor(offset)
                 } else {
                     harness.window.finish(held: [offset...offset], cause: nil)
@@ -73,7 +73,7 @@ import Testing
 
     @Test func `a failed write keeps the requeue count of a reacquired record`() {
         let harness = holding(1)
-        harness.window.release(held: [0...0], wereSent: true)
+        harness.window.release(held: [0...0], wereSent: true, moment: harness.moment)
         _ = harness.window.acquireForCursor(0)
         harness.window.requestWrite()
         harness.store(isStored: false)

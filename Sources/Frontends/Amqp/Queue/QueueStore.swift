@@ -5,10 +5,10 @@ import Basics
 import Bytes
 import Environment
 import Records
-import ShareGroups
+package import ShareGroups
 
 /// The result of looking for a message.
-enum MessageLookup {
+package enum MessageLookup {
     case found(QueuedMessage)
     case none
     /// Not available yet. The store wakes the queue when it is.
@@ -16,30 +16,29 @@ enum MessageLookup {
 }
 
 /// Owner: the queue loop.
-protocol QueueStore: AnyObject {
-    /// Starts loading if needed and returns whether the store is ready. Until then only `append` may be called.
+package protocol QueueStore: AnyObject {
+    /// Whether messages and delivery state outlive this leader.
+    var isDurable: Bool { get }
+    /// Starts loading if needed and returns whether the store is ready. It wakes the queue when it is.
     func open() -> Bool
-    /// Whether leadership was lost or the store must be reloaded.
-    var hasEnded: Bool { get }
     /// Whether delivery is safe, because no other broker can be the leader.
     func mayDeliver() -> Bool
-    /// Tracks which messages the next leader must mark as redelivered. Nil for a temporary queue, and while the log is
-    /// empty.
-    var reservation: DeliveryReservation? { get }
-    /// When reads of the next message began to fail.
-    var unreadableSince: Instant? { get }
+    /// The limit that keeps the store from accepting or ordering messages.
+    var reachedLimit: QueueLimit? { get }
     var readyCount: Int { get }
-    /// Total body bytes of the ready messages, or nil while unknown.
-    func readyByteCount() -> Int?
+    /// Total body bytes of the ready messages, or nil while unknown. A result up to `threshold` may be too high.
+    func readyByteCount(exactAbove threshold: Int) -> Int?
     /// The limit on acquired messages across all consumers.
     var maxAcquired: Int { get }
     /// The ID of the next message to become ready.
     var end: Int64 { get }
 
-    func append(_ batch: ByteSlice, completion: @escaping (QueueAppendResult) -> Void)
     /// The next message to deliver.
     func first() -> MessageLookup
     func acquiredMessage(_ id: Int64) -> MessageLookup
+    func isReady(_ id: Int64) -> Bool
+    /// Acquires messages that Kafka consumers or topic limits have discarded, for the dead-letter exchange.
+    func acquireDiscarded(max count: Int) -> (ids: [Int64], reason: DeadLetter.Reason)?
     /// Returns false if the message is not ready.
     func acquire(_ ref: MessageRef) -> Bool
     /// How many times an acquired message has been delivered.
@@ -52,9 +51,30 @@ protocol QueueStore: AnyObject {
     func purge()
     /// Called when the queue has finished its pending work.
     func finishIteration()
-    /// Persists all changes so far.
-    func persist(completion: @escaping (Result<Void, ShareResult>) -> Void)
     func close()
+
+    // MARK: The `redelivered` flag after a failover; see `DeliveryReservation`
+
+    /// Returns whether the stored delivery bounds cover the message. If not, wakes the queue when they do.
+    func reserveDelivery(of ref: MessageRef) -> Bool
+    func recordDelivery(of ref: MessageRef)
+    var hasReservation: Bool { get }
+    func releaseReservation()
+    func adopt(_ handover: DeliveryBounds)
+}
+
+/// The defaults for a store that has all its messages in memory, and no other readers.
+extension QueueStore {
+    package func open() -> Bool { true }
+    package func mayDeliver() -> Bool { true }
+    package var maxAcquired: Int { .max }
+    package func acquireDiscarded(max count: Int) -> (ids: [Int64], reason: DeadLetter.Reason)? { nil }
+    package func finishIteration() {}
+    package func reserveDelivery(of ref: MessageRef) -> Bool { true }
+    package func recordDelivery(of ref: MessageRef) {}
+    package var hasReservation: Bool { false }
+    package func releaseReservation() {}
+    package func adopt(_ handover: DeliveryBounds) {}
 }
 
 /// A priority queue of message IDs: highest priority level first, then lowest ID.
@@ -62,6 +82,8 @@ struct ReadyIndex {
     /// Nonempty binary heaps in ascending level order.
     private var heaps: [(level: Int, ids: Heap<Int64>)] = []
 
+    /// Includes the spare capacity of the heaps.
+    var memoryBytes: Int { heaps.reduce(0) { $0 + 12 * $1.ids.count } }
     var first: Int64? { heaps.last?.ids.min }
 
     mutating func insert(_ id: Int64, level: Int) {

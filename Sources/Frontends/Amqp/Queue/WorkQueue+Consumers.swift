@@ -4,17 +4,18 @@
 // subscription order, and therefore the single active consumer, survives a leader change without being stored.
 
 import Basics
+import CoordinatorKit
 import MetadataService
 
 extension WorkQueue {
     func subscribe(_ options: ConsumerOptions, of broker: AttachedBroker) -> QueueResponse {
         guard !violatesExclusiveUse(options) else { return QueueResponse(rejection: .exclusiveUse) }
-        guard consumers.count < QueueLeaders.maxConsumers else { return QueueResponse(rejection: .tooManyConsumers) }
+        guard consumers.count < LeaderConsumer.maxPerQueue else { return QueueResponse(rejection: .tooManyConsumers) }
         // Using the wall clock keeps the rank above those of consumers whose brokers are currently unreachable.
-        lastRank = max(lastRank + 1, engine.node.wallClock.milliseconds)
+        lastRank = max(lastRank + 1, moment.wallClock.milliseconds)
         var ranked = options
         ranked.start = .offset(lastRank)
-        add(LeaderConsumer(broker, options: ranked, registeredAt: engine.node.wallClock))
+        add(LeaderConsumer(broker, options: ranked, registeredAt: moment.wallClock))
         return QueueResponse(start: lastRank)
     }
 
@@ -35,8 +36,8 @@ extension WorkQueue {
             isDisplaced = isDisplaced || rank < active.options.rank
         }
         guard !isDisplaced else {
-            if engine.peerTransport.supportsQueueRecovery(consumer.broker.node) {
-                return consumer.broker.send(.consumerDisplaced(consumer: consumer.options.id))
+            if consumer.broker.supportsDisplacement {
+                return emit(.send(.consumerDisplaced(consumer: consumer.options.id), to: consumer.broker))
             }
             // An older broker cannot be told to close the connection.
             if settings.hasSingleActiveConsumer { consumers.append(consumer) }
@@ -55,7 +56,7 @@ extension WorkQueue {
 
     /// Inserts a consumer after those with the same priority, or by rank in single-active-consumer mode.
     func add(_ consumer: LeaderConsumer, winsTie: Bool = false) {
-        hadConsumer = true
+        usage.hadConsumer = true
         let options = consumer.options
         let predecessor = consumers.lastIndex { other in
             if ordersByPriority, other.options.priority != options.priority {

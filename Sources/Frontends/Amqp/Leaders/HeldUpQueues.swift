@@ -1,0 +1,95 @@
+// Tracks the queues that a limit is holding up. It wakes them when memory may have become available, and names them in
+// the log and in a metric, from which `martlet cluster health` reports them.
+//
+// Owner: the queue loop.
+
+import Basics
+import Environment
+import MetadataService
+import Monitoring
+
+final class HeldUpQueues {
+    /// Shorter waits are ordinary backpressure.
+    private static let reportDelay = Duration.seconds(3)
+    /// Memory that other threads release is noticed only by polling.
+    private static let pollInterval = Duration.milliseconds(50)
+    /// Queues woken per poll. Most would find the memory taken again, after reading their next message for nothing.
+    private static let wakesPerPoll = 64
+
+    private struct Entry {
+        let queue: QueueDefinition
+        var limit: QueueLimit
+        var since: Instant
+        var isLogged = false
+    }
+
+    private unowned let engine: AmqpEngine
+    private var entries: [Uuid: Entry] = [:]
+    /// The order in which queues are woken. It may include queues that are no longer held up.
+    private var order: Deque<Uuid> = []
+    private var ordered: Set<Uuid> = []
+    private lazy var timer = EarliestTimer(on: engine.loop) { [weak self] in self?.poll() }
+
+    init(_ engine: AmqpEngine) { self.engine = engine }
+
+    func set(_ limit: QueueLimit?, for queue: QueueDefinition, hasProgressed: Bool) {
+        guard let limit else { return remove(queue.id) }
+        var entry = entries[queue.id] ?? Entry(queue: queue, limit: limit, since: engine.loop.now)
+        entry.limit = limit
+        // At the other limits, a queue that still delivers does so out of order or to only some of its consumers.
+        let isThrottled = [.deliveryMemory, .deadLetterMemory, .deadLetterBacklog].contains(limit)
+        if hasProgressed, isThrottled { entry.since = engine.loop.now }
+        entries[queue.id] = entry
+        if ordered.insert(queue.id).inserted { order.append(queue.id) }
+        timer.set(engine.loop.now + HeldUpQueues.pollInterval)
+    }
+
+    func remove(_ id: Uuid) { if !entries.isEmpty { entries[id] = nil } }
+
+    /// Polls sooner, because this event loop has released memory.
+    func memoryReleased() { if !entries.isEmpty { timer.set(engine.loop.now + .milliseconds(2)) } }
+
+    private func poll() {
+        for _ in 0..<min(order.count, HeldUpQueues.wakesPerPoll) {
+            guard let id = order.popFirst() else { break }
+            guard let entry = entries[id] else {
+                ordered.remove(id)
+                continue
+            }
+            order.append(id)
+            if mayProceed(from: entry.limit) { engine.leaders.markDue(id) }
+            guard !entry.isLogged, engine.loop.now - entry.since >= HeldUpQueues.reportDelay else { continue }
+            entries[id]?.isLogged = true
+            engine.logger.warning(
+                "share", message: "a limit is holding up an AMQP queue",
+                fields: [
+                    ("vhost", "\(entry.queue.declaration.host)"), ("queue", "\(entry.queue.name)"),
+                    ("limit", entry.limit.rawValue),
+                ])
+        }
+        // Let another queue be the first to get memory next time.
+        if let first = order.popFirst() { order.append(first) }
+        if !order.isEmpty { timer.set(engine.loop.now + HeldUpQueues.pollInterval) }
+    }
+
+    private func mayProceed(from limit: QueueLimit) -> Bool {
+        let memory = engine.node.memory
+        return switch limit {
+        case .unackedMemory: memory.allows(1, for: .unacked)
+        case .deliveryMemory: memory.allows(1, for: .deliveries)
+        case .deadLetterMemory: memory.allows(1, for: .deadLetters)
+        case .priorityMemory: memory.allows(1, for: .priorityIndexes)
+        case .temporaryMemory: true
+        // The queue's own events end these.
+        case .storedState, .deadLetterBacklog: false
+        }
+    }
+
+    var samples: [AmqpSample.HeldUpQueue] {
+        entries.values.filter { engine.loop.now - $0.since >= HeldUpQueues.reportDelay }.map {
+            AmqpSample.HeldUpQueue(
+                vhost: $0.queue.declaration.host.description, name: $0.queue.name.description, limit: $0.limit.rawValue,
+                duration: engine.loop.now - $0.since)
+        }
+    }
+}

@@ -1,0 +1,185 @@
+// Connects a `WorkQueue` state machine to the broker: passes it events with the current time, carries out its effects,
+// and runs its timer.
+//
+// Owner: the queue loop.
+
+import Basics
+import Bytes
+import ClusterImage
+import CoordinatorKit
+import DataPath
+import Environment
+import KafkaProtocol
+import ReplicaManagement
+import ShareGroups
+
+final class WorkQueueDriver: QueueLeader {
+    /// Debug builds check the invariants of queues with up to this many acquired messages.
+    private static let maxCheckedMessages = 200
+
+    enum Storage {
+        case log(LogStore)
+        case memory(MemoryStore)
+    }
+
+    let queue: QueueDefinition
+    let machine: WorkQueue
+    private let storage: Storage
+    private let engine: AmqpEngine
+    private let epoch: LeaderEpoch?
+    private lazy var timer = EarliestTimer(on: engine.loop) { [weak self] in self?.markDue() }
+    /// Whether the attached brokers have been told to block this queue's publishers.
+    private var isBlockingPublishers = false
+    private var isRunningEffects = false
+    private var isClosed = false
+
+    /// If `epoch` is given, asks all brokers to reattach and report their unacked messages.
+    init(_ queue: QueueDefinition, storage: Storage, reattachEpoch epoch: LeaderEpoch?, engine: AmqpEngine) {
+        self.queue = queue
+        self.storage = storage
+        self.epoch = epoch
+        self.engine = engine
+        let store: any QueueStore =
+            switch storage {
+            case .log(let store): store
+            case .memory(let store): store
+            }
+        machine = WorkQueue(
+            name: queue.name, settings: queue.settings, store: store, credit: engine.leaders.credit,
+            traffic: queue.traffic, awaiting: epoch == nil ? [] : engine.peerTransport.otherBrokers + [engine.nodeId],
+            at: engine.moment)
+        // Postpone expiry: the declare may still be waiting for other brokers, and marks the queue as used when it
+        // completes.
+        if epoch == nil, queue.settings.idleExpiry != nil {
+            machine.usage.lastUse = engine.loop.now + engine.writer.sessionTimeout
+        }
+        runEffects()
+    }
+
+    var logStore: LogStore? { if case .log(let store) = storage { store } else { nil } }
+    var hasEnded: Bool { logStore?.hasEnded ?? false }
+    var attachedBrokers: AttachedBrokers { machine.attachedBrokers }
+    var consumerCount: Int { machine.consumers.count }
+
+    private func markDue() { engine.leaders.markDue(queue.id) }
+
+    // MARK: Events
+
+    func handle(_ event: WorkQueue.Event) {
+        guard !isClosed else { return }
+        machine.handle(event, at: engine.moment)
+        runEffects()
+        markDue()
+    }
+
+    func receive(_ call: QueueCall, from broker: AttachedBroker) {
+        if case .attach = call, isBlockingPublishers { sendFlow(to: broker) }
+        handle(.call(call, from: broker))
+    }
+
+    func removeBroker(_ node: NodeId) {
+        let peers = engine.peerTransport
+        handle(
+            .brokerLost(
+                node, peers.isUnreachableButAlive(node) ? .unreachable : peers.canSend(node) ? .restarted : .fenced))
+    }
+
+    func markReattached(_ node: NodeId, in epoch: LeaderEpoch) { if epoch == self.epoch { handle(.reattached(node)) } }
+
+    func process() {
+        machine.isPendingDeletion = queue.isPendingDeletion
+        machine.process(at: engine.moment)
+        let work = WorkQueue.messagesPerIteration - machine.remainingWork
+        engine.work.spend(work)
+        for client in machine.starvedClients { engine.leaders.wake(queue.id, onCreditFrom: client) }
+        engine.leaders.heldUp.set(machine.reachedLimit, for: queue, hasProgressed: work > 0)
+        if machine.nextDeadline <= machine.now { markDue() } else { timer.set(machine.nextDeadline) }
+        runEffects()
+        updateFlow()
+        #if DEBUG
+            if machine.acquiredCount <= WorkQueueDriver.maxCheckedMessages { machine.checkInvariants() }
+        #endif
+    }
+
+    func close() {
+        isClosed = true
+        // The next leader makes its own decision about deletion.
+        queue.deletionEpoch = nil
+        timer.cancel()
+        machine.close()
+    }
+
+    // MARK: Effects
+
+    /// Runs the effects in order, even if one completes synchronously and causes more.
+    private func runEffects() {
+        guard !exchange(&isRunningEffects, with: true) else { return }
+        while case let effects = machine.takeEffects(), !effects.isEmpty { effects.forEach(run) }
+        isRunningEffects = false
+    }
+
+    private func run(_ effect: WorkQueue.Effect) {
+        switch effect {
+        case .send(let event, let broker): engine.leaders.send(event, of: queue.id, to: broker)
+        case .requestReattach(let node):
+            if let epoch { engine.peerTransport.send(.reattachRequest(queue: queue.id, epoch), to: node) }
+        case .append(let batch, let ticket):
+            append(batch) { [self] result in
+                queue.countAppend(batch, result: result, at: engine.loop.now)
+                handle(.appended(ticket, result))
+            }
+        case .scheduleFlush: engine.leaders.ackFlushScheduler.add(self)
+        case .persist(let flush): persist(flush)
+        case .deadLetter(let message, let pending):
+            engine.deadLetters.publish(message, from: queue, reason: pending.reason, skipping: pending.completedTargets)
+            {
+                [self] outcome, completedTargets in
+                var pending = pending
+                pending.completedTargets = completedTargets
+                handle(.deadLettered(pending, outcome))
+            }
+        case .deadLetterRejected(let message):
+            engine.deadLetters.publish(message, from: queue, reason: .maxLength, skipping: nil) { _, _ in }
+        case .deleteQueue: engine.writer.discard([queue])
+        }
+    }
+
+    private func append(_ batch: ByteSlice, completion: @escaping (QueueAppendResult) -> Void) {
+        switch storage {
+        case .log(let store): store.log.append(batch, completion: completion)
+        case .memory(let store):
+            guard store.append(batch, at: machine.moment.wallClock) else {
+                engine.logger.warning(
+                    "connection",
+                    message: "rejected AMQP messages: temporary queues use far more than martlet.amqp.queues.max.bytes",
+                    fields: [("queue", "\(queue.name)")], atMostEvery: .seconds(10))
+                return completion(.full(fittingIndices: []))
+            }
+            // Block before confirming, or the confirm would release more messages.
+            updateFlow()
+            completion(.stored)
+        }
+    }
+
+    private func persist(_ flush: WorkQueue.Flush) {
+        logStore?.persist { [self] result in
+            guard case .failure(let error) = result else { return handle(.persisted(flush, isStored: true)) }
+            engine.logger.info(
+                "log", message: "cannot store acknowledgements; retrying",
+                fields: [("queue", "\(queue.name)"), ("reason", error.message ?? error.code.message)],
+                atMostEvery: .seconds(10))
+            handle(.persisted(flush, isStored: false))
+        }
+    }
+
+    private func updateFlow() {
+        guard case .memory(let store) = storage, isBlockingPublishers != (store.reachedLimit != nil) else { return }
+        isBlockingPublishers.toggle()
+        for broker in attachedBrokers.all { sendFlow(to: broker) }
+    }
+
+    private func sendFlow(to broker: AttachedBroker) {
+        guard engine.context.view.image.brokers[broker.node]?.supports(.largeQueues) ?? false else { return }
+        engine.leaders.send(.flow(isBlocked: isBlockingPublishers), of: queue.id, to: broker)
+    }
+}

@@ -1,0 +1,78 @@
+// A queue leader's view of the brokers whose clients use the queue, and of their consumers.
+
+package import Basics
+
+/// One broker's `QueueHandle`, for one attachment epoch.
+package final class AttachedBroker {
+    package let node: NodeId
+    let attachmentEpoch: Int64
+    /// Whether the broker understands `QueueEvent.consumerDisplaced`.
+    let supportsDisplacement: Bool
+    /// False once the broker has reattached or been dropped.
+    fileprivate(set) var isAttached = true
+    /// Unacked messages per consumer, as the attached broker sees them. Excludes basic.get (consumer ID 0).
+    private(set) var unackedCounts: [Int64: Int] = [:]
+    /// The number of acks and rejects received. `storedCount` of them have been confirmed to the broker as stored.
+    var dispositionCount = 0
+    var storedCount = 0
+    /// Rejected messages whose dead letters are not yet stored, each with the number of preceding dispositions.
+    var rejections: [Int64: Int] = [:]
+    /// Flush requests, each waiting until `count` dispositions are stored.
+    var flushRequests: [(count: Int, number: Int64)] = []
+
+    package init(_ node: NodeId, attachmentEpoch: Int64, supportsDisplacement: Bool) {
+        self.node = node
+        self.attachmentEpoch = attachmentEpoch
+        self.supportsDisplacement = supportsDisplacement
+    }
+
+    func countUnacked(_ change: Int, by consumer: Int64) {
+        let count = unackedCounts[consumer, default: 0] + change
+        unackedCounts[consumer] = count > 0 && consumer != 0 ? count : nil
+    }
+
+    func countUnacked(in call: QueueCall) {
+        if case .attach(let attachment) = call {
+            for delivery in attachment.unackedDeliveries { countUnacked(1, by: delivery.consumer) }
+        }
+        if case .settle(let ids, let consumer, _) = call { countUnacked(-ids.count, by: consumer) }
+    }
+}
+
+package final class AttachedBrokers {
+    /// Sorted by node ID.
+    private(set) var all: [AttachedBroker] = []
+
+    package subscript(node: NodeId) -> AttachedBroker? { all.first { $0.node == node } }
+
+    /// Replaces the broker's previous attachment.
+    package func attach(_ broker: AttachedBroker) {
+        detach(broker.node)
+        all.insert(broker, at: all.firstIndex { $0.node > broker.node } ?? all.count)
+    }
+
+    func detach(_ node: NodeId) {
+        self[node]?.isAttached = false
+        all.removeAll { $0.node == node }
+    }
+}
+
+final class LeaderConsumer {
+    /// Bounded because each delivery may scan all consumers of the queue.
+    static let maxPerQueue = 10_000
+
+    let broker: AttachedBroker
+    var options: ConsumerOptions
+    /// When the consumer was registered with this leader.
+    let registeredAt: Timestamp
+
+    init(_ broker: AttachedBroker, options: ConsumerOptions, registeredAt: Timestamp) {
+        self.broker = broker
+        self.options = options
+        self.registeredAt = registeredAt
+    }
+
+    var client: DeliveryCredit.Client { DeliveryCredit.Client(node: broker.node, id: options.client) }
+    var unackedCount: Int { broker.unackedCounts[options.id] ?? 0 }
+    var hasPrefetchCapacity: Bool { broker.isAttached && (options.prefetch == 0 || unackedCount < options.prefetch) }
+}

@@ -1,0 +1,110 @@
+// The in-memory message store of a temporary queue (exclusive, or auto-delete and non-durable), on the broker where the
+// queue was declared. Nothing is persisted or replicated. A message is ready, or acquired while it is unacked or being
+// dead-lettered.
+
+package import Basics
+package import Bytes
+import Records
+
+package final class MemoryStore: QueueStore {
+    private struct StoredMessage {
+        var entry: QueuedMessage
+        var isAcquired = false
+    }
+
+    private let name: ShortString
+    /// Only the priority levels are used, which never change.
+    private let settings: QueueSettings
+    private let memory: MessageMemory
+    /// The part of `memory` that this queue uses.
+    private var memoryBytes = 0 {
+        didSet { memory.used += memoryBytes - oldValue }
+    }
+    private var messages: [Int64: StoredMessage] = [:]
+    /// All ready messages.
+    private var index = ReadyIndex()
+    /// Total body bytes of the ready messages.
+    private var byteCount = 0
+    package private(set) var readyCount = 0
+    /// The ID of the next appended message.
+    package private(set) var end: Int64 = 0
+
+    package init(name: ShortString, settings: QueueSettings, memory: MessageMemory) {
+        self.name = name
+        self.settings = settings
+        self.memory = memory
+    }
+
+    package var isDurable: Bool { false }
+    package func readyByteCount(exactAbove threshold: Int) -> Int? { byteCount }
+
+    /// Set while this queue's publishers must wait. When memory runs out, that applies to the queues that hold much of
+    /// it, and if it keeps growing, to all that are not empty.
+    package var reachedLimit: QueueLimit? {
+        guard memoryBytes > 0, memory.isExceeded else { return nil }
+        return memoryBytes > memory.max / 16 || memory.used - memory.max > memory.max / 4 ? .temporaryMemory : nil
+    }
+
+    /// Returns false if memory is far over its limit. Publishers are blocked much earlier, but dead letters and
+    /// messages in transit are not. A small batch for an empty queue is always accepted.
+    package func append(_ batch: ByteSlice, at time: Timestamp) -> Bool {
+        guard !memory.isExhausted || memoryBytes == 0 && batch.count <= DeliveryCredit.step else { return false }
+        for record in records(of: batch) {
+            let entry = QueuedMessage(id: end, message: Message.of(record.copied(), in: name), arrival: time)
+            messages[end] = StoredMessage(entry: entry)
+            end += 1
+            memoryBytes += entry.message.memoryBytes
+            makeReady(entry.ref)
+        }
+        return true
+    }
+
+    private func makeReady(_ ref: MessageRef) {
+        readyCount += 1
+        byteCount += ref.bodyBytes
+        index.insert(ref.id, level: settings.priorityLevel(of: ref.priority))
+    }
+
+    package func first() -> MessageLookup { index.first.map(acquiredMessage) ?? .none }
+
+    package func acquiredMessage(_ id: Int64) -> MessageLookup { messages[id].map { .found($0.entry) } ?? .none }
+
+    package func isReady(_ id: Int64) -> Bool { messages[id]?.isAcquired == false }
+
+    package func acquire(_ ref: MessageRef) -> Bool {
+        guard let stored = messages[ref.id], !stored.isAcquired else { return false }
+        messages[ref.id]?.isAcquired = true
+        readyCount -= 1
+        byteCount -= stored.entry.message.body.count
+        index.removeStale(isReady: isReady)
+        return true
+    }
+
+    package func deliveryCount(_ id: Int64) -> Int { (messages[id]?.entry.requeueCount ?? 0) + 1 }
+
+    package func release(_ refs: [MessageRef], wereSent: Bool) {
+        for ref in refs {
+            guard var stored = messages[ref.id], stored.isAcquired else { continue }
+            stored.isAcquired = false
+            if wereSent { stored.entry.requeueCount += 1 }
+            messages[ref.id] = stored
+            makeReady(stored.entry.ref)
+        }
+    }
+
+    package func finish(_ ids: [Int64], reason: DeadLetter.Reason?) {
+        for id in ids { memoryBytes -= messages.removeValue(forKey: id)?.entry.message.memoryBytes ?? 0 }
+        // Free the dictionary's storage once a long queue has drained.
+        if messages.isEmpty, messages.capacity > 64 { messages = [:] }
+        messages.shrinkIfSparse()
+    }
+
+    package func purge() {
+        finish(messages.filter { !$0.value.isAcquired }.map(\.key), reason: nil)
+        index = ReadyIndex()
+        readyCount = 0
+        byteCount = 0
+    }
+
+    package func close() { finish(Array(messages.keys), reason: nil) }
+}

@@ -1,0 +1,192 @@
+// Dispatches messages to consumers and enforces TTLs and length limits. Only ready messages count toward the length,
+// and only the head is checked for expiry.
+//
+// Before a delivery, the stored `DeliveryReservation` must cover the message, so that it is flagged as redelivered
+// after a failover. Messages from `offeredEnd` on are new and have not been offered to consumers yet.
+
+import Basics
+import CoordinatorKit
+import Environment
+
+extension WorkQueue {
+    /// Limits both the messages handled per event-loop iteration and the dead-letter backlog.
+    static let messagesPerIteration = 1000
+    /// How long a waiting consumer may still get a message that expired while it was being written.
+    static let writeGraceMilliseconds: Int64 = 1000
+    /// A queue may have this many unacked messages even if other queues have spent the memory budget.
+    private static let guaranteedUnacked = 100
+    private static let maxFailedDeadLetters = 10_000
+
+    /// Delivers to consumers with capacity, then applies the limits to the remaining messages.
+    func dispatch() {
+        isAwaitingReservation = false
+        while remainingWork > 0 {
+            let index = nextConsumerIndex()
+            switch head(awaitedBy: index.map { consumers[$0] }) {
+            case .pending: return
+            case .none:
+                offeredEnd = store.end
+                return consumerCapacity.set(!consumers.isEmpty, at: now)
+            case .found(let entry):
+                guard let index, checkLimits(toDeliver: entry), store.mayDeliver() else {
+                    offeredEnd = store.end
+                    consumerCapacity.set(false, at: now)
+                    guard !(exceedsLengthLimit && drop(entry, reason: .maxLength)) else { continue }
+                    if waitingHead.id != entry.id { waitingHead = (entry.id, entry.message.timestampProperty) }
+                    return scheduleExpiry(of: entry)
+                }
+                let consumer = consumers[index]
+                isAwaitingReservation = !reserveDelivery(entry)
+                guard !isAwaitingReservation, acquire(entry, by: consumer.broker.node, consumer: consumer) else {
+                    return
+                }
+                emit(.send(credit.delivery(of: entry, to: consumer), to: consumer.broker))
+                // Round-robin within the consumer's priority.
+                if consumers.count > 1, !settings.hasSingleActiveConsumer { add(consumers.remove(at: index)) }
+            }
+        }
+    }
+
+    /// Extends the delivery reservation if needed, and returns whether it already covers the message. If not, the queue
+    /// is woken once it does. Always false during a leadership handover.
+    func reserveDelivery(_ entry: QueuedMessage) -> Bool {
+        !store.isDurable || !isHandingOver && store.reserveDelivery(of: entry.ref)
+    }
+
+    /// Returns false, and sets `reachedLimit`, if a limit forbids the delivery.
+    func checkLimits(toDeliver entry: QueuedMessage) -> Bool {
+        guard let limit = acquisitionLimit ?? (credit.hasMemory(for: entry.message) ? nil : .deliveryMemory) else {
+            return true
+        }
+        reachedLimit = limit
+        // These messages count against the limit, and only deliveries would move them forward.
+        if limit != .deliveryMemory, !requeuedAtBack.isEmpty {
+            releaseRequeuedAtBack()
+            wake(at: now)
+        }
+        return false
+    }
+
+    /// The limit that forbids another unacked message.
+    var acquisitionLimit: QueueLimit? {
+        guard acquiredCount < store.maxAcquired else { return .storedState }
+        guard acquiredCount >= WorkQueue.guaranteedUnacked else { return nil }
+        return memory.allows(WorkQueue.bytesPerUnacked, for: .unacked) ? nil : .unackedMemory
+    }
+
+    /// The consumers eligible for deliveries. A quorum queue's single active consumer waits until the consumer it
+    /// displaced has no unacked messages.
+    var activeConsumers: ArraySlice<LeaderConsumer> {
+        guard settings.hasSingleActiveConsumer else { return consumers[...] }
+        return settings.kind == .quorum && consumers.dropFirst().contains { $0.unackedCount > 0 }
+            ? [] : consumers.prefix(1)
+    }
+
+    private func nextConsumerIndex() -> Int? {
+        starvedClients.removeAll(keepingCapacity: true)
+        return activeConsumers.firstIndex { consumer in
+            guard consumer.hasPrefetchCapacity else { return false }
+            if credit.hasCredit(consumer.client) { return true }
+            starvedClients.append(consumer.client)
+            return false
+        }
+    }
+
+    /// Marks a ready message as unacked by broker `node`. `consumer` is nil for basic.get.
+    func acquire(_ entry: QueuedMessage, by node: NodeId, consumer: LeaderConsumer?) -> Bool {
+        precondition(hasFinishedReattach, "a new leader must not deliver before the brokers have reattached")
+        let ref = entry.ref
+        guard store.acquire(ref) else { return false }
+        let previous = unacked.updateValue(
+            UnackedMessage(ref: ref, node: node, consumer: consumer?.options.id ?? 0), forKey: entry.id)
+        precondition(previous == nil, "a message must be acquired by only one broker at a time")
+        store.recordDelivery(of: ref)
+        remainingWork -= entry.message.workUnits
+        activeTraffic.delivered.add(1, at: now)
+        if consumer == nil { activeTraffic.fetched.add(1, at: now) }
+        if entry.isRedelivered { activeTraffic.redelivered.add(1, at: now) }
+        return true
+    }
+
+    // MARK: Expiry and length
+
+    func expiry(of entry: QueuedMessage) -> Timestamp? {
+        guard let lifetime = settings.lifetime(of: entry.message), entry.arrival.milliseconds >= 0 else { return nil }
+        return Timestamp(milliseconds: entry.arrival.milliseconds + min(lifetime, .max - entry.arrival.milliseconds))
+    }
+
+    /// Returns the first ready message, dropping expired ones. `consumer` is the consumer that would receive it: it
+    /// still gets a new message whose TTL is zero or ran out during the write.
+    func head(awaitedBy consumer: LeaderConsumer? = nil) -> MessageLookup {
+        while true {
+            let first = firstInOrder()
+            guard case .found(let entry) = first, let expiry = expiry(of: entry), expiry <= moment.wallClock else {
+                return first
+            }
+            if let consumer, entry.id >= offeredEnd, !entry.isRedelivered,
+                expiry == entry.arrival || hasWaited(consumer, for: entry)
+            {
+                return first
+            }
+            guard remainingWork > 0, drop(entry, reason: .expired) else { return .pending }
+        }
+    }
+
+    /// The store's first message, unless a message that was requeued at the back has reached the front.
+    private func firstInOrder() -> MessageLookup {
+        while true {
+            let first = store.first()
+            guard let (ref, behind) = requeuedAtBack.first else { return first }
+            if case .pending = first { return first }
+            if case .found(let entry) = first, entry.id < behind { return first }
+            requeuedAtBack.removeFirst()
+            requeue([ref], wereSent: true)
+        }
+    }
+
+    /// Whether the consumer was already waiting while the message was written and replicated. If so, it receives the
+    /// message even though the TTL has passed.
+    private func hasWaited(_ consumer: LeaderConsumer, for entry: QueuedMessage) -> Bool {
+        consumer.registeredAt <= entry.arrival
+            && moment.wallClock.milliseconds - entry.arrival.milliseconds < WorkQueue.writeGraceMilliseconds
+    }
+
+    private func scheduleExpiry(of entry: QueuedMessage) {
+        guard let time = expiry(of: entry) else { return }
+        // Cap the delay, because the wall clock may jump.
+        wake(at: now + .milliseconds(min(max(time.milliseconds - moment.wallClock.milliseconds, 1), 60_000)))
+    }
+
+    /// Whether drop-head must discard the next message, regardless of its priority.
+    private var exceedsLengthLimit: Bool {
+        settings.overflow == .dropHead
+            && (readyCount > settings.maxLength
+                || settings.maxBytes < .max
+                    && store.readyByteCount(exactAbove: settings.maxBytes) ?? 0 > settings.maxBytes)
+    }
+
+    /// Discards a ready message. Returns false if the dead-letter backlog is full or leadership is unconfirmed.
+    private func drop(_ entry: QueuedMessage, reason: DeadLetter.Reason) -> Bool {
+        guard hasDeadLetterCapacity else {
+            reachedLimit = .deadLetterBacklog
+            return false
+        }
+        guard store.mayDeliver(), store.acquire(entry.ref) else { return false }
+        remainingWork -= entry.message.workUnits
+        discard([entry.id], reason: reason)
+        return true
+    }
+
+    var hasDeadLetterCapacity: Bool {
+        deadLetters.waiting.count < WorkQueue.messagesPerIteration
+            && deadLetters.count < min(store.maxAcquired, WorkQueue.maxFailedDeadLetters)
+    }
+}
+
+extension Message {
+    fileprivate var timestampProperty: Int? {
+        (try? Properties(properties))?[.timestamp].map {
+            Int(clamping: $0.bytes.reduce(UInt64(0)) { $0 << 8 | UInt64($1) })
+        }
+    }
+}

@@ -1,0 +1,82 @@
+// The inputs and outputs of the `WorkQueue` state machine. An effect that takes time carries a ticket, which the driver
+// returns in the event that reports its result.
+
+package import Basics
+package import Bytes
+package import ShareGroups
+
+extension WorkQueue {
+    package enum Event {
+        /// A call from a broker's current attachment.
+        case call(QueueCall, from: AttachedBroker)
+        /// A broker has answered this leader's request to reattach.
+        case reattached(NodeId)
+        /// A former leader's exact delivery bounds.
+        case handover(DeliveryBounds, from: NodeId)
+        /// The link to a broker was reset, and the messages in transit were dropped.
+        case brokerLost(NodeId, BrokerLoss)
+        case appended(Append, QueueAppendResult)
+        /// Follows `Effect.scheduleFlush`.
+        case flushDue
+        case persisted(Flush, isStored: Bool)
+        /// The worst outcome among the destinations that the dead letter was sent to.
+        case deadLettered(PendingDeadLetter, PublishOutcome)
+    }
+
+    package enum Effect {
+        /// Sends a delivery, a response or a confirmation.
+        case send(QueueEvent, to: AttachedBroker)
+        case requestReattach(NodeId)
+        case append(ByteSlice, Append)
+        /// Asks for `Event.flushDue` after a short delay, so that many changes share one write.
+        case scheduleFlush
+        /// Stores the delivery state.
+        case persist(Flush)
+        /// Publishes a dead letter. Its `memoryBytes` are reserved in the memory budget, and the driver releases them.
+        case deadLetter(Message, PendingDeadLetter)
+        /// Like `deadLetter`, for a publish that the full queue has rejected. It is not retried.
+        case deadLetterRejected(Message)
+        case deleteQueue
+    }
+
+    package enum BrokerLoss {
+        case fenced
+        case restarted
+        /// The broker is alive, but does not respond to this one.
+        case unreachable
+    }
+
+    /// The ticket of an append.
+    package struct Append {
+        let broker: AttachedBroker
+        let number: Int64
+        /// The part of the length limits that the batch has reserved.
+        var count = 0
+        var bytes = 0
+    }
+
+    /// The ticket of a state write.
+    package struct Flush {
+        /// How many dispositions of each broker the write covers.
+        let covered: [(broker: AttachedBroker, count: Int)]
+        let replies: [Reply]
+    }
+
+    /// A response that waits for a state write.
+    struct Reply {
+        let broker: AttachedBroker
+        let number: Int64
+        var response = QueueResponse()
+    }
+}
+
+/// A limit that keeps a queue from making progress. The raw values appear in the log, metrics and health checks.
+package enum QueueLimit: String {
+    case unackedMemory = "memory for unacked messages (martlet.memory.budget.bytes)"
+    case deliveryMemory = "memory for deliveries that consumers have not read (martlet.memory.budget.bytes)"
+    case deadLetterMemory = "memory for dead letters (martlet.memory.budget.bytes)"
+    case priorityMemory = "memory for priority indexes (martlet.memory.budget.bytes)"
+    case temporaryMemory = "memory for temporary queues (martlet.amqp.queues.max.bytes)"
+    case storedState = "acknowledgement state that older Martlet nodes or Apache Kafka can store"
+    case deadLetterBacklog = "dead letters that wait for their destination"
+}

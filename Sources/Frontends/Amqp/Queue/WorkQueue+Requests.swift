@@ -1,0 +1,185 @@
+// Calls that a queue leader handles in order and may have to defer: channel requests such as get, consume and purge,
+// and appends to a reject-publish queue.
+//
+// A deferred call blocks those behind it. It may wait for a log read, for confirmation of leadership, or for the
+// delivery reservation (the stored bound on delivered offsets) to cover the next message. `.sync` responds once the
+// sender's earlier calls are applied, and `.flush` once its dispositions (acks and rejects) are also stored.
+
+import Basics
+import Bytes
+import Environment
+import Records
+
+extension WorkQueue {
+    func processRequests() {
+        while let (call, broker) = requests.first, !broker.isAttached || handle(call, of: broker) {
+            requests.removeFirst()
+        }
+    }
+
+    /// Returns false if the call must wait.
+    private func handle(_ call: QueueCall, of broker: AttachedBroker) -> Bool {
+        switch call {
+        case .append(let number, let batch, _): return admit(batch, number: number, from: broker)
+        case .request(let number, let request): return handle(request, reply: Reply(broker: broker, number: number))
+        default: preconditionFailure("only appends and requests belong in the request queue")
+        }
+    }
+
+    private func handle(_ request: QueueRequest, reply: Reply) -> Bool {
+        var reply = reply
+        let broker = reply.broker
+        switch request {
+        case .flush where broker.dispositionCount > broker.storedCount:
+            broker.flushRequests.append((broker.dispositionCount, reply.number))
+            flush()
+            return true
+        case .sync, .flush: break
+        case .count:
+            // Dispatch first, so that the count excludes expired, overflowing and immediately deliverable messages.
+            dispatch()
+            guard !isAwaitingReservation else { return false }
+            markUsed()
+            reply.response.readyCount = readyCount
+        case .purge:
+            reply.response.readyCount = readyCount
+            releaseRequeuedAtBack()
+            store.purge()
+            flushes.replies.append(reply)
+            flush()
+            return true
+        case .consume(let options):
+            // Clients expect ready messages immediately after consume-ok.
+            if case .found(let entry) = store.first(), !reserveDelivery(entry) { return false }
+            reply.response = subscribe(options, of: broker)
+        case .get:
+            guard let response = get(for: broker) else { return false }
+            reply.response = response
+        }
+        send(reply)
+        return true
+    }
+
+    /// Returns nil if the request must wait. At a limit, the response has no message.
+    private func get(for broker: AttachedBroker) -> QueueResponse? {
+        dispatch()
+        guard store.mayDeliver() else { return nil }
+        var found: QueuedMessage?
+        switch head() {
+        case .pending: return nil
+        case .none: break
+        case .found(let entry):
+            // The memory of a large response is counted only once it reaches its connection.
+            guard remainingWork > 0 || entry.message.workUnits == 1 || !consumers.isEmpty else { return nil }
+            guard checkLimits(toDeliver: entry) else { break }
+            guard reserveDelivery(entry) else { return nil }
+            found = acquire(entry, by: broker.node, consumer: nil) ? entry : nil
+        }
+        // Drop expired messages at the new head, so that the count excludes them.
+        if found != nil { _ = head() }
+        markUsed()
+        return QueueResponse(readyCount: readyCount, entry: found)
+    }
+
+    func send(_ reply: Reply) {
+        var response = reply.response
+        response.consumerCount = consumers.count
+        emit(.send(.response(number: reply.number, response), to: reply.broker))
+    }
+
+    // MARK: Batches
+
+    struct AppendState {
+        /// The batches in flight, and the messages and bytes that they count toward the length limits.
+        var batches = 0
+        var count = 0
+        var bytes = 0
+        /// Each broker's last batch number. A temporary queue has no log to detect duplicates.
+        var lastNumbers: [NodeId: Int64] = [:]
+    }
+
+    /// Appends a batch if all of it fits the queue's limits. Otherwise stores nothing and reports which messages would
+    /// fit, for the sender to resend. Returns false while the length is unknown.
+    private func admit(_ batch: ByteSlice, number: Int64, from broker: AttachedBroker) -> Bool {
+        dispatch()
+        let threshold = settings.maxBytes - appends.bytes - batch.count
+        guard !isAwaitingReservation,
+            let readyBytes = settings.maxBytes < .max ? store.readyByteCount(exactAbove: threshold) : 0
+        else {
+            return false
+        }
+        // Messages that consumers can take immediately bypass the limits. `count` is negative while such capacity
+        // remains.
+        var count =
+            readyCount + appends.count - immediateCapacity
+            + (settings.retriesDeadLetters ? deadLetters.count - deadLetters.inFlightCount : 0)
+        var bytes = count > 0 ? readyBytes + appends.bytes : 0
+        var fitting: [Int] = []
+        var fittingBytes = 0
+        var rejected: [Record] = []
+        for (index, record) in records(of: batch).enumerated() {
+            let size = record.value?.count ?? 0
+            guard count < 0 || count < settings.maxLength && size <= settings.maxBytes - bytes else {
+                rejected.append(record)
+                continue
+            }
+            bytes = count < 0 ? 0 : bytes + size
+            count += 1
+            fittingBytes += size
+            fitting.append(index)
+        }
+        guard rejected.isEmpty else {
+            guard deadLetter(rejected: rejected) else { return false }
+            emit(.send(.appended(number: number, .full(fittingIndices: fitting)), to: broker))
+            return true
+        }
+        append(
+            batch, as: Append(broker: broker, number: number, count: fitting.count, bytes: fittingBytes), isRetry: false
+        )
+        return true
+    }
+
+    /// How many more messages the consumers could take immediately.
+    private var immediateCapacity: Int {
+        guard readyCount == 0, acquisitionLimit == nil else { return 0 }
+        let maximum = min(WorkQueue.messagesPerIteration, store.maxAcquired - acquiredCount)
+        let available = activeConsumers.filter { $0.hasPrefetchCapacity && credit.hasCredit($0.client) }
+        return min(
+            maximum,
+            available.reduce(0) { $0 + ($1.options.prefetch == 0 ? maximum : $1.options.prefetch - $1.unackedCount) })
+    }
+
+    /// Dead-letters rejected records for reject-publish-dlx. Returns false if that must wait for memory.
+    private func deadLetter(rejected records: [Record]) -> Bool {
+        guard settings.overflow == .rejectPublishDLX, settings.deadLetterExchange != nil else { return true }
+        let messages = records.map { Message.of($0, in: name) }
+        let bytes = messages.reduce(0) { $0 + $1.memoryBytes }
+        if !reserveDeadLetterMemory(bytes) {
+            // A batch of dead letters holds this memory itself, so it would wait forever.
+            guard messages.contains(where: \.isDeadLetter) else { return false }
+            memory.reserve(bytes, for: .deadLetters)
+        }
+        for message in messages { emit(.deadLetterRejected(message)) }
+        return true
+    }
+
+    /// Stores a batch without checking limits. Retries to a temporary queue are deduplicated here by batch number; a
+    /// log deduplicates by producer sequence.
+    func append(_ batch: ByteSlice, as append: Append, isRetry: Bool) {
+        if isRetry, appends.lastNumbers[append.broker.node] == append.number {
+            return emit(.send(.appended(number: append.number, .stored), to: append.broker))
+        }
+        appends.batches += 1
+        appends.count += append.count
+        appends.bytes += append.bytes
+        emit(.append(batch, append))
+    }
+
+    func finish(_ append: Append, result: QueueAppendResult) {
+        appends.batches -= 1
+        appends.count -= append.count
+        appends.bytes -= append.bytes
+        if case .stored = result, !store.isDurable { appends.lastNumbers[append.broker.node] = append.number }
+        emit(.send(.appended(number: append.number, result), to: append.broker))
+    }
+}

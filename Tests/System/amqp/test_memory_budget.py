@@ -1,0 +1,94 @@
+"""When the node's memory budget is spent, queues wait without losing messages, and the broker says which and why."""
+import re
+
+import pytest
+from amqp_fixtures import connect, consume, count, declare, drain, make_amqp, method, opened, publish, pump  # noqa: F401
+from harness import until
+from share_groups import martlet
+
+
+@pytest.fixture
+def node(make_amqp):  # noqa: F811
+    return make_amqp("martlet.memory.budget.bytes=1000000")
+
+
+def health(node):
+    result = martlet(node, "cluster", "health", check=False)
+    return result.stdout + result.stderr
+
+
+def await_limit(node, queue, limit):
+    until(lambda: re.search(rf"queue {queue} .*{limit}", health(node)), 60)
+    until(lambda: re.search(rf"a limit is holding up.*queue={queue} .*{limit}", node.log.read_text()))
+
+
+def await_all_released(node):
+    def reserved():
+        lines = martlet(node, "cluster", "metrics").stdout.splitlines()
+        return {line.split()[-1] for line in lines if line.startswith("martlet_memory_reserved_bytes")}
+    until(lambda: reserved() == {"0"}, 60)
+    assert "held up" not in health(node)
+
+
+def test_stuck_temporary_queue_blocks_only_its_own_publishers(node):
+    other, sender, events = connect(node).channel(), connect(node), []
+    other.confirm_delivery()
+    sender.add_on_connection_blocked_callback(lambda *_: events.append("blocked"))
+    publish(other, declare(other, "stuck", temporary=True), "x" * 400_000)
+    publish(sender.channel(), "stuck", "waiting")
+    pump(sender, lambda: events)
+    transaction = other.connection.channel()
+    transaction.tx_select()
+    for queue in (declare(other, "durable"), declare(other, "replies", temporary=True)):
+        publish(other, queue, "a", "b")
+        publish(transaction, queue, "c")
+        transaction.tx_commit()
+        assert drain(other, queue) == ["a", "b", "c"]
+    await_limit(node, "stuck", "martlet.amqp.queues.max.bytes")
+    other.basic_get("stuck", auto_ack=True)
+    assert until(lambda: drain(other, "stuck")) == ["waiting"]
+    await_all_released(node)
+
+
+def test_unacked_messages_at_the_limit_do_not_stop_other_queues(node):
+    channel = connect(node).channel()
+    publish(channel, declare(channel, "hoarded"), *map(str, range(4000)))
+    got = consume(channel, "hoarded")
+    pump(channel.connection, lambda: "held up" in health(node))
+    await_limit(node, "hoarded", "unacked messages")
+    publish(channel, declare(channel, "other"), "served")
+    assert drain(channel, "other") == ["served"] and len(got) < 4000
+    pump(channel.connection, lambda: channel.basic_ack(0, multiple=True) or len(got) == 4000)
+    assert [body for _, body in got] == list(map(str, range(4000)))
+    await_all_released(node)
+
+
+def test_large_deliveries_wait_for_consumers_that_do_not_read(node):
+    channel = connect(node).channel()
+    publish(channel, declare(channel, "large"), *["x" * 12_000_000] * 3)
+    links = [opened(node) for _ in range(3)]
+    for link in links:
+        link.sendall(method(1, 60, 20, b"\0\0\x05large\0\0\0\0\0\0"))
+    await_limit(node, "large", "deliveries")
+    assert count(channel, "large") == 2
+    publish(channel, declare(channel, "small"), "served")
+    assert drain(channel, "small") == ["served"]
+    for link in links:
+        link.close()
+    got = consume(channel, "large", auto_ack=True)
+    pump(channel.connection, lambda: len(got) == 3)
+    await_all_released(node)
+
+
+def test_fanout_and_dead_letters_keep_their_order_within_a_small_budget(node):
+    channel = connect(node).channel()
+    for number in range(20):
+        dead = declare(channel, f"dead{number}")
+        queue = declare(channel, f"q{number}", message_ttl=0, dead_letter_exchange="", dead_letter_routing_key=dead)
+        channel.queue_bind(queue, "amq.fanout")
+    bodies = [f"{number:500}" for number in range(200)]
+    for body in bodies:
+        channel.basic_publish("amq.fanout", "", body)
+    until(lambda: all(count(channel, f"dead{number}") == 200 for number in range(20)), 60)
+    assert drain(channel, "dead19") == bodies
+    await_all_released(node)
