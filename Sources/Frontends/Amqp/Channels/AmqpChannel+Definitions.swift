@@ -307,8 +307,9 @@ extension AmqpChannel {
         guard !source.has(binding), let endpointIds = virtualHost.endpointIds(of: binding) else {
             return respond(to: method)
         }
-        try source.validate(binding)
-        try engine.requireMemory(binding.memoryBytes)
+        let blocker = engine.node.blockedFeatures[.largeQueues]
+        try source.validate(binding, upgradeCondition: blocker?.isConfirmed == true ? blocker?.enablingCondition : nil)
+        try engine.requireMemory(source.maxMemoryBytes(of: binding))
         var change = DefinitionChange()
         change.set(DefinitionKey(binding, in: virtualHost.name).text, value: endpointIds)
         if source.declaration.isAutoDelete, var table = engine.table.value(source.key).flatMap({ FieldTable(text: $0) })

@@ -31,6 +31,8 @@ struct DefinitionKey {
         case host, exchange, queue, binding, policy, rights, user
         case operatorPolicy = "operator-policy"
         case topicRights = "topic-rights"
+
+        var isPolicy: Bool { self == .policy || self == .operatorPolicy }
     }
 
     let kind: Kind
@@ -98,15 +100,15 @@ struct DefinitionKey {
     }
 
     static func escaped(_ bytes: [UInt8]) -> String {
+        func isPlain(_ byte: UInt8) -> Bool { byte >= 0x21 && byte <= 0x7E && byte != 0x25 && byte != 0x2F }
+        guard !bytes.allSatisfy(isPlain) else { return String(decoding: bytes, as: UTF8.self) }
         let digits = Array("0123456789ABCDEF".utf8)
-        let text = bytes.flatMap { byte in
-            (0x21...0x7E).contains(byte) && byte != 0x25 && byte != 0x2F
-                ? [byte] : [0x25, digits[Int(byte >> 4)], digits[Int(byte & 15)]]
-        }
+        let text = bytes.flatMap { isPlain($0) ? [$0] : [0x25, digits[Int($0 >> 4)], digits[Int($0 & 15)]] }
         return String(decoding: text, as: UTF8.self)
     }
 
     static func unescaped(_ text: Substring.UTF8View) -> [UInt8] {
+        guard text.contains(0x25) else { return Array(text) }
         var bytes: [UInt8] = []
         var rest = text
         while let byte = rest.popFirst() {

@@ -63,14 +63,24 @@ final class DefinitionTable {
         }
         var removed: [Entry] = []
         var added: [Entry] = []
+        // Parsed one at a time, because the first image brings all bindings at once.
+        var addedBindings: [(text: String, value: String)] = []
         for shard in changed?.shards(of: .amqpDefinitions) ?? view.image.definitionShards {
             let before = previous?.entries(ofShard: shard) ?? [:]
             let after = view.image.entries(ofShard: shard)
+            var keptCount = 0
+            for (text, value) in after {
+                if before[text] == value {
+                    keptCount += 1
+                } else if text.hasPrefix("binding/") {
+                    addedBindings.append((text, value))
+                } else if let key = DefinitionKey(text) {
+                    added.append((text, key, value))
+                }
+            }
+            guard keptCount < before.count else { continue }
             removed += before.compactMap { key, value in
                 after[key] == value ? nil : DefinitionKey(key).map { (key, $0, value) }
-            }
-            added += after.compactMap { key, value in
-                before[key] == value ? nil : DefinitionKey(key).map { (key, $0, value) }
             }
         }
         for entry in removed { remove(entry) }
@@ -83,10 +93,12 @@ final class DefinitionTable {
         // Apply deletions first, because a new topic may reuse the name.
         for id in topics where view.image.topics[id] == nil { updateTopic(id, name: nil) }
         for id in topics { if let topic = view.image.topics[id] { updateTopic(id, name: topic.name) } }
-        for entry in added where entry.key.kind != .binding { add(entry) }
-        for entry in added where entry.key.kind == .binding { add(entry) }
-        for name in Set((removed + added).filter { [.policy, .operatorPolicy].contains($0.key.kind) }.map(\.key.host)) {
-            applyPolicies(host(name))
+        // Policies come first, so that they are ranked only once for all new queues and exchanges.
+        for entry in added where entry.key.kind.isPolicy { add(entry) }
+        for entry in added where !entry.key.kind.isPolicy { add(entry) }
+        for (text, value) in addedBindings { if let key = DefinitionKey(text) { add((text, key, value)) } }
+        for name in Set((removed + added).filter(\.key.kind.isPolicy).map(\.key.host)) {
+            changes.queues.formUnion(host(name).applyChangedPolicies())
         }
         return exchange(&changes, with: Changes())
     }
@@ -120,7 +132,7 @@ final class DefinitionTable {
         case .binding:
             guard let binding = entry.key.binding else { return }
             guard host.endpointIds(of: binding) == entry.value, let source = host.exchanges[binding.source],
-                (try? source.add(binding)) != nil
+                (try? changeBindings(of: source) { try source.add(binding) }) != nil
             else {
                 garbage[entry.text] = entry.value
                 return
@@ -176,11 +188,18 @@ final class DefinitionTable {
         let key = DefinitionKey(binding, in: host.name).text
         markGarbage(key)
         guard let source = host.exchanges[binding.source] else { return }
-        source.remove(binding)
+        changeBindings(of: source) { source.remove(binding) }
         if source.declaration.isAutoDelete, !source.isBound, FieldTable(text: value(source.key) ?? "")?.id == source.id
         {
             markGarbage(source.key)
         }
+    }
+
+    /// Accounts for the effect of `change` on the size of the exchange's index.
+    private func changeBindings(of source: Exchange, change: () throws -> Void) rethrows {
+        let before = source.indexBytes
+        try change()
+        memoryBytes += source.indexBytes - before
     }
 
     private func markGarbage(_ key: String) { garbage[key] = value(key) }
@@ -237,13 +256,5 @@ final class DefinitionTable {
         memoryBytes -= queue.memoryBytes
         for binding in host.bindingsByDestination[.queue(queue.name)] ?? [] { unbind(binding, in: host) }
         changes.queues.insert(queue.id)
-    }
-
-    private func applyPolicies(_ host: VirtualHost) {
-        for exchange in host.exchanges.values { host.applyPolicy(to: exchange) }
-        for queue in host.queues.values {
-            host.applyPolicy(to: queue)
-            changes.queues.insert(queue.id)
-        }
     }
 }

@@ -104,9 +104,19 @@ struct Policy {
 
     /// `kind` is nil for an exchange.
     func applies(to name: ShortString, kind: QueueSettings.Kind?) -> Bool {
-        let matchingTargets = kind.map { ["queues", $0 == .stream ? "streams" : "\($0)_queues"] } ?? ["exchanges"]
-        return (target == "all" || matchingTargets.contains(target)) && kind.map(supports) ?? true
-            && pattern.matches(name)
+        isTarget(kind) && pattern.matches(name) && kind.map(supports) ?? true
+    }
+
+    private func isTarget(_ kind: QueueSettings.Kind?) -> Bool {
+        switch target {
+        case "all": true
+        case "queues": kind != nil
+        case "classic_queues": kind == .classic
+        case "quorum_queues": kind == .quorum
+        case "streams": kind == .stream
+        case "exchanges": kind == nil
+        default: false
+        }
     }
 
     private func supports(_ kind: QueueSettings.Kind) -> Bool {

@@ -188,9 +188,7 @@ extension VirtualHost {
 
     func object(_ exchange: ExchangeDeclaration) -> FieldTable {
         ["name": .text(exchange.name), "vhost": .text(name)] + exchange.table
-            + (policy(for: exchange.name, kind: nil).flatMap {
-                exchange.name.isEmpty ? nil : ["policy": .text($0.name)]
-            } ?? [:])
+            + (exchanges[exchange.name]?.policy.map { ["policy": .text($0)] } ?? [:])
     }
 
     func object(_ binding: Binding) -> FieldTable {

@@ -17,9 +17,22 @@ struct Binding: Hashable {
         arguments = declared.arguments.sorted
     }
 
-    /// The cost of matching: the number of key words plus arguments.
+    /// The cost of matching without an index: the number of key words plus arguments.
     var matchCost: Int { 1 + key.bytes.count { $0 == UInt8(ascii: ".") } + arguments.fields.count }
-    var memoryBytes: Int { 1024 + 32 * matchCost + arguments.memoryBytes }
+
+    /// Approximate memory use outside the exchange's index. The broker's and the controller's metadata each hold the
+    /// encoded key, and the decoded names are no longer than it.
+    var memoryBytes: Int { 576 + 3 * DefinitionKey(self, in: "").text.utf8.count + arguments.memoryBytes }
+}
+
+/// A binding that is hashed by identity, because an index may refer to it once for each of its arguments.
+private final class IndexedBinding: Hashable {
+    let destination: Destination
+
+    init(_ binding: Binding) { destination = binding.destination }
+
+    static func == (left: IndexedBinding, right: IndexedBinding) -> Bool { left === right }
+    func hash(into hasher: inout Hasher) { hasher.combine(ObjectIdentifier(self)) }
 }
 
 final class Exchange {
@@ -41,9 +54,9 @@ final class Exchange {
     static let delayedType: ShortString = "x-delayed-message"
     static let delayHeader: ShortString = "x-delay"
 
-    /// Limits the total cost of the bindings that every message is matched against, such as header and wildcard
-    /// bindings.
-    static let maxMatchCost = 50_000
+    /// Limits the total cost of bindings that every message is compared with: those of hash and random exchanges and,
+    /// on older releases, wildcard and headers bindings.
+    private static let maxMatchCost = 50_000
 
     /// Zero for built-in exchanges. A recreated exchange gets a new ID.
     let id: Uuid
@@ -52,14 +65,20 @@ final class Exchange {
     let isDelayed: Bool
     /// The alternate exchange, which gets unroutable messages.
     var alternate: ShortString?
+    /// The name of the policy that applies.
+    var policy: ShortString?
     /// Exact-match bindings. A fanout exchange's are under the empty key.
     private var byKey: [ShortString: Set<Binding>] = [:]
-    private var filters: [Binding: Filter] = [:]
-    /// The total cost of `filters`, at most `maxMatchCost`.
-    private(set) var totalMatchCost = 0
+    /// The bindings in `topicIndex` or `headerIndex`.
+    private var indexed: [Binding: IndexedBinding] = [:]
+    private let topicIndex: TopicIndex<IndexedBinding>?
+    private let headerIndex: HeaderIndex<IndexedBinding>?
+    private var weighted: [Binding: WeightedDestination] = [:]
+    /// The total cost of `indexed` and `weighted`.
+    private var totalMatchCost = 0
 
     private enum Filter {
-        case topic(TopicPattern)
+        case topic
         case headers(HeaderFilter)
         case weighted(WeightedDestination)
     }
@@ -78,6 +97,8 @@ final class Exchange {
         self.id = id
         self.declaration = declaration
         self.kind = kind
+        topicIndex = kind == .topic ? TopicIndex() : nil
+        headerIndex = kind == .headers ? HeaderIndex() : nil
         alternate = declaration.arguments["alternate-exchange"]?.shortString
         if let value = declaration.arguments["alternate-exchange"], alternate == nil {
             throw AmqpError(
@@ -96,10 +117,12 @@ final class Exchange {
     var title: String { ResourceTitle.exchange(name, in: declaration.host) }
     /// The key of the exchange's definition in the cluster metadata.
     var key: String { DefinitionKey(.exchange, host: declaration.host, name: name).text }
-    var memoryBytes: Int { 1024 + declaration.arguments.memoryBytes }
+    /// Approximate memory use, including the index but not the bindings themselves.
+    var memoryBytes: Int { 1024 + declaration.arguments.memoryBytes + indexBytes }
+    var indexBytes: Int { topicIndex?.memoryBytes ?? headerIndex?.memoryBytes ?? 0 }
     /// Whether the exchange is the source of any binding.
-    var isBound: Bool { !byKey.isEmpty || !filters.isEmpty }
-    var bindings: [Binding] { byKey.values.flatMap(\.self) + filters.keys }
+    var isBound: Bool { !byKey.isEmpty || !indexed.isEmpty || !weighted.isEmpty }
+    var bindings: [Binding] { byKey.values.flatMap(\.self) + Array(indexed.keys) + Array(weighted.keys) }
 
     /// The message's delay on this exchange in milliseconds, or nil if it is routed immediately.
     func delay(of properties: Properties) -> Int? {
@@ -110,28 +133,40 @@ final class Exchange {
     }
 
     func has(_ binding: Binding) -> Bool {
-        filters[binding] != nil || byKey[indexKey(binding)]?.contains(binding) ?? false
+        indexed[binding] != nil || weighted[binding] != nil || byKey[indexKey(binding)]?.contains(binding) ?? false
     }
 
     /// Returns nil for an exact-match binding.
     private func filter(_ binding: Binding) throws(AmqpError) -> Filter? {
         switch kind {
         case .direct, .fanout: nil
-        case .topic: TopicPattern(binding.key).map { .topic($0) }
+        case .topic: binding.key.hasTopicWildcard ? .topic : nil
         case .headers: .headers(try HeaderFilter(binding.arguments))
         case .consistentHash: .weighted(try WeightedDestination(weighing: binding))
         case .modulusHash, .random, .localRandom: .weighted(WeightedDestination(binding.destination, weight: 1))
         }
     }
 
-    /// Throws if the binding is invalid for this exchange or would exceed `maxMatchCost`.
-    func validate(_ binding: Binding) throws(AmqpError) {
-        guard try filter(binding) != nil, totalMatchCost + binding.matchCost > Exchange.maxMatchCost else { return }
+    /// The most memory that adding the binding can take. Throws if the binding is invalid for this exchange.
+    func maxMemoryBytes(of binding: Binding) throws(AmqpError) -> Int {
+        switch try filter(binding) {
+        case .topic: binding.memoryBytes + TopicIndex<IndexedBinding>.maxMemoryBytes(of: binding.key)
+        case .headers(let filter): binding.memoryBytes + HeaderIndex<IndexedBinding>.maxMemoryBytes(of: filter)
+        case .weighted, nil: binding.memoryBytes
+        }
+    }
+
+    /// Throws if the binding is invalid for this exchange or would exceed `maxMatchCost`. `upgradeCondition` is set
+    /// while some brokers route without an index.
+    func validate(_ binding: Binding, upgradeCondition: String?) throws(AmqpError) {
+        guard try filter(binding) != nil, totalMatchCost + binding.matchCost > Exchange.maxMatchCost,
+            let suffix = kind.picksOneBinding ? "" : upgradeCondition.map({ " until \($0)" })
+        else { return }
         throw AmqpError(
             .preconditionFailed,
             explanation: """
                 the bindings of \(title) must not exceed a total of \(Exchange.maxMatchCost) pattern words and \
-                headers
+                headers\(suffix)
                 """)
     }
 
@@ -140,14 +175,35 @@ final class Exchange {
             _ = byKey[indexKey(binding), default: []].insert(binding)
             return
         }
-        if filters.updateValue(filter, forKey: binding) == nil { totalMatchCost += binding.matchCost }
+        guard !has(binding) else { return }
+        totalMatchCost += binding.matchCost
+        switch filter {
+        case .topic: topicIndex?.insert(addIndexed(binding), pattern: binding.key)
+        case .headers(let filter): headerIndex?.insert(addIndexed(binding), filter: filter)
+        case .weighted(let destination): weighted[binding] = destination
+        }
+    }
+
+    private func addIndexed(_ binding: Binding) -> IndexedBinding {
+        let entry = IndexedBinding(binding)
+        indexed[binding] = entry
+        return entry
     }
 
     func remove(_ binding: Binding) {
-        let key = indexKey(binding)
-        if filters.removeValue(forKey: binding) != nil { totalMatchCost -= binding.matchCost }
-        byKey[key]?.remove(binding)
-        if byKey[key]?.isEmpty ?? false { byKey[key] = nil }
+        if let entry = indexed.removeValue(forKey: binding) {
+            totalMatchCost -= binding.matchCost
+            topicIndex?.remove(entry, pattern: binding.key)
+            if let headerIndex, let filter = try? HeaderFilter(binding.arguments) {
+                headerIndex.remove(entry, filter: filter)
+            }
+        } else if weighted.removeValue(forKey: binding) != nil {
+            totalMatchCost -= binding.matchCost
+        } else {
+            let key = indexKey(binding)
+            byKey[key]?.remove(binding)
+            if byKey[key]?.isEmpty ?? false { byKey[key] = nil }
+        }
     }
 
     private func indexKey(_ binding: Binding) -> ShortString { kind == .fanout ? "" : binding.key }
@@ -169,32 +225,26 @@ final class Exchange {
             ?? key.bytes
     }
 
-    /// Returns the destinations, unordered and possibly repeated. `seed` must differ for each message.
-    func destinations(_ keys: [ShortString], properties: Properties, seed: Int) -> [Destination] {
+    /// Returns the destinations, unordered and possibly repeated, and adds the work done to `steps`. `seed` must differ
+    /// for each message.
+    func destinations(_ keys: [ShortString], properties: Properties, seed: Int, steps: inout Int) -> [Destination] {
         guard !kind.picksOneBinding else {
             let isRandom = kind == .random || kind == .localRandom
-            let digest = stableHash(isRandom ? Array("\(seed)".utf8) : hashInput(keys[0], properties: properties))
-            let ranks = filters.lazy.compactMap {
-                if case .weighted(let weighted) = $1 { ($0.destination, weighted.rank(digest)) } else { nil }
-            }
-            return ranks.min { $0.1 < $1.1 }.map { [$0.0] } ?? []
+            let digest = stableHash(
+                isRandom ? name.bytes + "\(seed)".utf8 : hashInput(keys[0], properties: properties))
+            steps += weighted.count
+            return weighted.lazy.map { ($0.destination, $1.rank(digest)) }.min { $0.1 < $1.1 }.map { [$0.0] } ?? []
         }
-        var found = (kind == .fanout ? [""] : keys).flatMap { byKey[$0]?.map(\.destination) ?? [] }
-        guard !filters.isEmpty else { return found }
-        let words = keys.map(TopicPattern.words)
-        let fields =
-            kind == .headers
-            ? Dictionary((properties.headers?.fields ?? []).map { ($0.name, $0.value.normalized) }) { first, _ in first
-            } : [:]
-        for (binding, filter) in filters {
-            let matches =
-                switch filter {
-                case .topic(let pattern): words.contains(where: pattern.matches)
-                case .headers(let filter): filter.matches(fields)
-                case .weighted: false
-                }
-            if matches { found.append(binding.destination) }
+        let distinctKeys = kind == .fanout ? [""] : keys.count == 1 ? keys : Array(Set(keys))
+        let exact = distinctKeys.flatMap { byKey[$0]?.map(\.destination) ?? [] }
+        guard !indexed.isEmpty else { return exact }
+        // Every key or header can match the same bindings again.
+        var matches = Set<IndexedBinding>()
+        if let topicIndex {
+            for key in distinctKeys { steps += topicIndex.match(key) { matches.insert($0) } }
+        } else if let headerIndex {
+            steps += headerIndex.match(properties.headers ?? [:]) { matches.insert($0) }
         }
-        return found
+        return exact + matches.map(\.destination)
     }
 }

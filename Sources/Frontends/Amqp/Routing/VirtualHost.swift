@@ -29,8 +29,8 @@ final class VirtualHost {
     var queues: [ShortString: QueueDefinition] = [:]
     /// Bindings by destination, so that they can be removed with it.
     var bindingsByDestination: [Destination: Set<Binding>] = [:]
-    var policies: [ShortString: Policy] = [:]
-    var operatorPolicies: [ShortString: Policy] = [:]
+    let policies = PolicySet()
+    let operatorPolicies = PolicySet()
     var permissions: [ShortString: Permissions] = [:]
     /// For the routing keys of topic exchanges, by user and exchange. Without an entry all keys are allowed.
     var topicPermissions: [[ShortString]: Permissions] = [:]
@@ -69,21 +69,29 @@ final class VirtualHost {
 
     // MARK: Policies
 
-    /// Among equal priorities, the policy whose name sorts first wins.
-    private static func highestPriorityMatch(
-        _ policies: [ShortString: Policy], name: ShortString, kind: QueueSettings.Kind?
-    ) -> (
-        name: ShortString, definition: FieldTable
-    )? {
-        let matching = policies.filter { $0.value.applies(to: name, kind: kind) }
-        return matching.max { ($0.value.priority, $1.key.description) < ($1.value.priority, $0.key.description) }.map {
-            ($0.key, $0.value.definition)
+    /// Applies the policies that changed since the last call. Returns the IDs of the affected queues.
+    func applyChangedPolicies() -> Set<Uuid> {
+        let changes = policies.takeChanges()
+        let operatorChanges = operatorPolicies.takeChanges()
+        for exchange in exchanges.values {
+            setPolicy(
+                policies.select(for: exchange.name, kind: nil, current: exchange.policy, after: changes), of: exchange)
         }
-    }
-
-    /// `kind` is nil for an exchange.
-    func policy(for name: ShortString, kind: QueueSettings.Kind?) -> (name: ShortString, definition: FieldTable)? {
-        VirtualHost.highestPriorityMatch(policies, name: name, kind: kind)
+        var affected = Set<Uuid>()
+        for queue in queues.values {
+            let kind = queue.declared.kind
+            let old = queue.policies
+            queue.policies = (
+                policies.select(for: queue.name, kind: kind, current: old.user, after: changes),
+                operatorPolicies.select(
+                    for: queue.name, kind: kind, current: old.operatorPolicy, after: operatorChanges)
+            )
+            if queue.policies != old || changes.contains(old.user) || operatorChanges.contains(old.operatorPolicy) {
+                updateSettings(of: queue)
+                affected.insert(queue.id)
+            }
+        }
+        return affected
     }
 
     /// The queue's policy merged with its operator policy.
@@ -96,9 +104,12 @@ final class VirtualHost {
     func applyPolicy(to queue: QueueDefinition) {
         let kind = queue.declared.kind
         queue.policies = (
-            policy(for: queue.name, kind: kind)?.name,
-            VirtualHost.highestPriorityMatch(operatorPolicies, name: queue.name, kind: kind)?.name
+            policies.select(for: queue.name, kind: kind), operatorPolicies.select(for: queue.name, kind: kind)
         )
+        updateSettings(of: queue)
+    }
+
+    private func updateSettings(of queue: QueueDefinition) {
         queue.settings = queue.declared
         if queue.policies != (nil, nil) {
             queue.settings.apply(policy: policyDefinition(of: queue), arguments: queue.declaration.arguments)
@@ -116,9 +127,12 @@ final class VirtualHost {
         return declaration
     }
 
-    func applyPolicy(to exchange: Exchange) {
+    func applyPolicy(to exchange: Exchange) { setPolicy(policies.select(for: exchange.name, kind: nil), of: exchange) }
+
+    private func setPolicy(_ policy: ShortString?, of exchange: Exchange) {
+        exchange.policy = policy
         let key: ShortString = "alternate-exchange"
-        let name = (exchange.declaration.arguments[key] ?? policy(for: exchange.name, kind: nil)?.definition[key])?
+        let name = (exchange.declaration.arguments[key] ?? policy.flatMap { policies[$0]?.definition[key] })?
             .shortString
         exchange.alternate = name == "" ? nil : name
     }
@@ -131,6 +145,8 @@ final class VirtualHost {
     func route(from name: ShortString, keys: [ShortString], properties: Properties, steps: inout Int) -> Route {
         steps += 1
         if name.isEmpty, keys.count == 1 { return Route(queues: queues[keys[0]].map { [$0] } ?? []) }
+        // Exchanges are visited in hash order, so only the count before and after the whole search is reproducible.
+        let seed = steps
         var visited = Set<Destination>()
         var pending = [Destination.exchange(name)]
         var found = Route(queues: [])
@@ -146,8 +162,7 @@ final class VirtualHost {
                     found.delays.append(Route.Delay(exchange: exchange, milliseconds: milliseconds, keys: keys))
                     continue
                 }
-                steps += exchange.totalMatchCost * keys.count
-                let destinations = exchange.destinations(keys, properties: properties, seed: steps)
+                let destinations = exchange.destinations(keys, properties: properties, seed: seed, steps: &steps)
                 pending += destinations.isEmpty ? exchange.alternate.map { [.exchange($0)] } ?? [] : destinations
             }
         }

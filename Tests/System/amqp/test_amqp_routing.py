@@ -1,0 +1,92 @@
+"""Exchanges with many or large bindings, and the selection of policies as they change."""
+import random
+import re
+
+import pika
+import pytest
+from amqp_fixtures import connect, drain, make_amqp  # noqa: F401
+from harness import free_port, until
+from management import Api
+
+
+@pytest.fixture
+def node(make_amqp):
+    port = free_port()
+    broker = make_amqp(f"martlet.management.listener=http://127.0.0.1:{port}")
+    until(lambda: f"http://127.0.0.1:{port}" in broker.log.read_text(), 30)
+    broker.api = Api(port)
+    return broker
+
+
+def test_wildcard_bindings_have_no_word_limit_and_survive_a_restart(node):
+    prefix = "a." * 100
+    bindings = [{"source": "amq.topic", "destination": f"q{number % 2}", "routing_key": f"{prefix}{number}.#"}
+                for number in range(520)]
+    node.api("POST", "definitions", {"queues": [{"name": "q0"}, {"name": "q1"}], "bindings": bindings})
+    node.kill()
+    node.log.write_text("")
+    node.start()
+    until(lambda: f"amqp://127.0.0.1:{node.amqp_port}" in node.log.read_text(), 30)
+    channel = connect(node).channel()
+    channel.confirm_delivery()
+    channel.queue_unbind("q0", "amq.topic", f"{prefix}2.#")
+    for key in "0", "2", "519.x.y", "520":
+        channel.basic_publish("amq.topic", prefix + key, key)
+    channel.basic_publish("amq.topic", prefix + "4", "both", pika.BasicProperties(headers={"CC": [prefix + "5", prefix + "6"]}))
+    assert (drain(channel, "q0"), drain(channel, "q1")) == (["0", "both"], ["519.x.y", "both"])
+
+
+@pytest.mark.parametrize("mode", ["all", "any"])
+def test_unbinding_keeps_an_overlapping_headers_binding(node, mode):
+    channel = connect(node).channel()
+    channel.confirm_delivery()
+    channel.exchange_declare("events", "headers")
+    channel.queue_declare("own", exclusive=True)
+    headers = {str(number): True for number in range(2500)}
+    for key in "first", "second":
+        channel.queue_bind("own", "events", key, headers | {"x-match": mode})
+    channel.queue_unbind("own", "events", "first", headers | {"x-match": mode})
+    for body, sent in ("all", headers), ("one", {"7": True}), ("none", {"7": False}):
+        channel.basic_publish("events", "", body, pika.BasicProperties(headers=sent))
+    channel.exchange_delete("events")
+    assert drain(channel, "own") == (["all"] if mode == "all" else ["all", "one"])
+
+
+def test_policy_changes_select_the_same_policies_as_a_full_search(node):
+    names = ["a", "ab", "b", "c"]
+    node.api("POST", "definitions", {kind: [{"name": name} for name in names] for kind in ("queues", "exchanges")})
+    generator = random.Random(1)
+    stored = {"policies": {}, "operator-policies": {}}
+
+    def expected(kind, target, name):
+        matching = [(-policy["priority"], key) for key, policy in stored[kind].items()
+                    if policy["apply-to"] in ("all", target) and re.search(policy["pattern"], name)]
+        return min(matching)[1] if matching else None
+
+    for _ in range(80):
+        kind, key = generator.choice(list(stored)), generator.choice("pqrs")
+        if key in stored[kind] and generator.random() < 0.4:
+            del stored[kind][key]
+            node.api("DELETE", f"{kind}/%2f/{key}")
+        else:
+            stored[kind][key] = {
+                "pattern": generator.choice([".", "a", "b", "^c$"]), "priority": generator.randrange(3),
+                "apply-to": generator.choice(["all", "queues", "exchanges"]) if kind == "policies" else "queues",
+                "definition": {"max-length": 5}}
+            node.api("PUT", f"{kind}/%2f/{key}", stored[kind][key])
+        for queue in node.api("GET", "queues"):
+            assert queue.get("policy") == expected("policies", "queues", queue["name"])
+            assert queue.get("operator_policy") == expected("operator-policies", "queues", queue["name"])
+        for exchange in node.api("GET", "exchanges"):
+            assert exchange.get("policy") == expected("policies", "exchanges", exchange["name"])
+
+
+def test_replacing_a_policy_changes_the_settings_of_its_queues(node):
+    channel = connect(node).channel()
+    channel.confirm_delivery()
+    channel.queue_declare("own", exclusive=True)
+    for limit in 1, 3:
+        node.api("PUT", "policies/%2f/short", {"pattern": "own", "definition": {"max-length": limit}})
+        for body in "abcd":
+            channel.basic_publish("", "own", body)
+        assert drain(channel, "own") == list("abcd"[-limit:])
