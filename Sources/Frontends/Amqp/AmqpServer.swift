@@ -184,6 +184,10 @@ private final class LazyAmqpEngine: QueueFrontend {
 
     var sample: AmqpSample? { created?.sample }
 
+    func sample(ofQueue id: Uuid) -> AmqpSample.Queue? {
+        created?.table.queues[id].flatMap { created?.leaders.length(of: $0) }
+    }
+
     func prepareHandover(_ completion: @escaping () -> Void) {
         if let created { created.leaders.prepareHandover(completion) } else { completion() }
     }

@@ -12,12 +12,20 @@
 // - `active.<topic>-<number>`: the single active consumer
 // - `lost.<topic>-<number>`, per cause of discarding records without a dead letter: `DeadLetterCause.name`, the record
 //   count, the last record's delivery count, and the latest offsets, comma-separated
+// - `amqp.<topic>-0`, for a queue's own group: the number of AMQP consumers, and the number of acquired records that
+//   are ready again because they were requeued at the back
 // - `member.<id>`: the number of records that the member has acquired
 
 import Basics
+import Configuration
+import DataPath
 import Environment
 import KafkaProtocol
+import MetadataService
+import Monitoring
 import Partitions
+import Peers
+import ReplicaManagement
 
 extension LocalShareGroup {
     var diagnostics: [(name: String, value: String)] {
@@ -48,6 +56,20 @@ extension LocalShareGroup {
             if let stallReason = partition.stallReason { entries.append(("standstill.\(name)", stallReason)) }
         }
         return entries + sessions.members.map { ("member.\($0)", "\(acquiredCount(by: $0))") }
+    }
+}
+
+extension LocalShareGroups {
+    func amqpDiagnostics(of groupId: String) -> [(name: String, value: String)] {
+        guard let topic = context.view.topic(groupId), topic.configuration.queue.isQueue,
+            let replica = topic.replicas[0],
+            context.peers.leader(of: replica.id) == context.node.nodeId
+        else { return [] }
+        let shared = length(ofQueue: replica)
+        let counts = queueFrontend?.sample(ofQueue: topic.id).map {
+            [$0.consumers - shared.members, shared.held - $0.unacknowledged]
+        }
+        return [("amqp.\(replica.id)", DiagnosticRpc.row((counts ?? [0, 0]).map { "\(max(0, $0))" }))]
     }
 }
 

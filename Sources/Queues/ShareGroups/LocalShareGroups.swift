@@ -182,7 +182,8 @@ package final class LocalShareGroups {
         guard group?.partitions.values.contains(where: \.isReadingState) ?? false, context.loop.now < deadline,
             !isDraining
         else {
-            return finish((group?.diagnostics ?? []) + discardedRecords.diagnostics(of: groupId))
+            return finish(
+                (group?.diagnostics ?? []) + discardedRecords.diagnostics(of: groupId) + amqpDiagnostics(of: groupId))
         }
         _ = context.loop.schedule(at: context.loop.now + .milliseconds(5)) {
             self.explain(groupId, by: deadline, finish: finish)

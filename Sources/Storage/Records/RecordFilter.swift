@@ -12,7 +12,7 @@ package struct RecordFilter: Sendable {
     private let headerValue: ByteSlice?
 
     /// `key` is a substring of the record key, and `text` a substring of its value. `header` is `NAME`, or `NAME=VALUE`
-    /// to also match a substring of the header's value.
+    /// to also match a substring of the header's value. An AMQP message's headers and properties count as headers.
     package init(key: String = "", text: String = "", header: String = "") {
         terms = (key, text, header)
         self.key = ByteSlice(key.utf8)
@@ -31,11 +31,16 @@ package struct RecordFilter: Sendable {
             return false
         }
         guard !headerName.isEmpty || headerValue != nil else { return true }
-        return record.headerCount > 0
-            && record.headers.contains { header in
-                guard headerName.isEmpty || header.key == headerName else { return false }
-                guard let headerValue, !headerValue.isEmpty else { return true }
-                return header.value?.firstRange(of: headerValue) != nil
-            }
+        guard record.headerCount > 0 else { return false }
+        let headers = record.headers
+        if headers.contains(where: matches) { return true }
+        guard let envelope = AmqpEnvelope(headers: headers) else { return false }
+        return envelope.headers.contains(where: matches) || envelope.basicProperties.contains(where: matches)
+    }
+
+    private func matches(_ header: RecordHeader) -> Bool {
+        guard headerName.isEmpty || header.key == headerName else { return false }
+        guard let headerValue, !headerValue.isEmpty else { return true }
+        return header.value?.firstRange(of: headerValue) != nil
     }
 }

@@ -124,11 +124,22 @@ struct ResolvedQueue {
     /// Fetches the definition of a queue that was found by its backing topic, if the user is authorized to see it.
     mutating func fetchDefinition(_ session: Session) throws {
         guard definition == nil, let topic else { return }
+        let isListed = virtualHost == nil
         let objects = try ResolvedQueue.ignoringRejection {
-            virtualHost == nil
+            isListed
                 ? try session.managementGet(["queues"]).items : [try session.managementGet(managementPath)]
         }
         definition = objects?.first { $0.text(of: "topic") == topic }
+        // A list entry has fewer fields than the queue's own object.
+        if isListed, definition != nil { definition = try session.managementGet(managementPath) }
+    }
+
+    /// Uses the topic's settings if the user may not read the definition.
+    func wasDeclaredOverAmqp(_ session: Session) throws -> Bool {
+        if case .bool(let wasDeclared) = definition?["declared_by_amqp"] { return wasDeclared }
+        guard let topic = backingTopic?.name else { return true }
+        let entries: [ConfigEntry] = try session.admin { $0.describeConfigs(.topic(topic), completion: $1) }
+        return entries[QueueConfiguration.declarationKey]?.isEmpty == false
     }
 
     private static func backingTopics(among topics: [String]?, session: Session) throws -> [TopicInfo] {

@@ -28,6 +28,7 @@ package enum GroupCommand {
 
     private static let list = CommandSpec(
         name: "list", aliases: ["ls"], summary: "List groups.",
+        details: "Each queue that is backed by a topic is listed as a share group, even if only AMQP clients use it.",
         options: CommandSpec.listOptions + [
             OptionSpec(
                 "--state", "--states", value: "STATE,…", choices: states,
@@ -63,7 +64,7 @@ package enum GroupCommand {
         ],
         run: { arguments in
             if arguments.has("--members") { return try runMembers(arguments) }
-            try GroupLagOptions.run(arguments) { session in try groups(arguments, session: session) }
+            try GroupLagOptions.run(arguments) { try groups(arguments, session: $0, includingQueues: true) }
         })
 
     private static let members = CommandSpec(
@@ -98,12 +99,14 @@ package enum GroupCommand {
     private static let allGroups = OptionSpec("--all-groups", "Select all groups.")
 
     /// Returns the groups from the arguments, or all groups with `--all-groups`.
-    private static func groups(_ arguments: Arguments, session: Session) throws -> [String] {
+    private static func groups(_ arguments: Arguments, session: Session, includingQueues: Bool = false) throws
+        -> [String]
+    {
         guard arguments.has("--all-groups") else { return try groups(arguments) }
         guard arguments.positional.isEmpty, arguments.all("--group").isEmpty else {
             throw UsageError(description: "GROUP and --all-groups cannot be combined")
         }
-        return try session.allGroups()
+        return try session.allGroups(includingQueues: includingQueues)
     }
 
     static func groups(_ arguments: Arguments) throws(UsageError) -> [String] {
@@ -120,6 +123,18 @@ package enum GroupCommand {
         let types = try arguments.choices("--type", of: types)
         let session = try Session(arguments)
         var found: [ListedGroup] = try session.admin { $0.listGroups(states: states, types: types, completion: $1) }
+        if types.isEmpty || types.contains(where: { $0.lowercased() == "share" }) {
+            // AMQP consumers affect a queue's state, so the coordinators cannot filter queues by state.
+            let all: [ListedGroup] =
+                states.isEmpty && types.isEmpty ? found : try session.admin { $0.listGroups(completion: $1) }
+            let queues = session.addingQueues(to: all).filter { $0.queue != nil }
+            let ids = Set(queues.map(\.id))
+            found.removeAll { ids.contains($0.id) }
+            found += queues.filter { queue in
+                states.isEmpty || states.contains { $0.lowercased() == queue.state.lowercased() }
+            }
+            found.sort { $0.id < $1.id }
+        }
         if !arguments.has("--internal") { found.removeAll(where: \.isRedriveGroup) }
         if found.isEmpty { session.printDiagnostic("no matching groups") }
         let paused = try session.pausedGroups(of: found.map(\.id))
@@ -129,15 +144,18 @@ package enum GroupCommand {
     @Sendable private static func runMembers(_ arguments: Arguments) throws {
         let json = try arguments.wantsJson()
         let session = try Session(arguments)
-        for name in try groups(arguments, session: session) {
+        for name in try groups(arguments, session: session, includingQueues: true) {
             let coordinator = session.coordinator(of: name)
-            let group: DescribedGroup = try session.admin { $0.describeGroup(coordinator.value, completion: $1) }
+            let group = try Failure.wrapping { try session.describeGroupOrQueue(coordinator) }
             // Only Martlet coordinators support this request.
             let history = (try? session.history(coordinator)) ?? GroupHistory()
             try GroupListing.members(group, history: history).print(arguments) {
                 GroupListing.document(group, history: history, members: $0)
             }
             if !json, let note = GroupTasks.note(group, history: history) { session.printDiagnostic(note) }
+            if !json, let consumers = group.queue?.amqpConsumerText {
+                session.printDiagnostic("group \(name): its queue has \(consumers); see martlet amqp consumers")
+            }
         }
     }
 
@@ -212,9 +230,11 @@ package enum GroupCommand {
 
 extension Session {
     /// Returns the sorted IDs of all consumer, share and streams groups. Groups that track dead-letter redrive progress
-    /// are included only for exports, because changing them would make redriven records pending again.
-    func allGroups(includingRedriveGroups: Bool = false) throws -> [String] {
-        let found: [ListedGroup] = try admin { $0.listGroups(states: [], types: [], completion: $1) }
+    /// are included only for exports, because changing them would make redriven records pending again. Only
+    /// read-only commands include AMQP-only queues, because a reset would redeliver or drop their messages.
+    func allGroups(includingRedriveGroups: Bool = false, includingQueues: Bool = false) throws -> [String] {
+        var found: [ListedGroup] = try admin { $0.listGroups(states: [], types: [], completion: $1) }
+        if includingQueues { found = addingQueues(to: found) }
         return found.filter { $0.protocolType.isEmpty || ["consumer", "share", "streams"].contains($0.protocolType) }
             .filter { includingRedriveGroups || !$0.isRedriveGroup }.map(\.id).sorted()
     }

@@ -33,7 +33,7 @@ enum GroupExplain {
         let json = try arguments.wantsJson()
         let session = try Session(arguments)
         for name in try GroupCommand.groups(arguments) {
-            let history = try session.history(session.coordinator(of: name))
+            let history = try history(of: name, session: session)
             let headings = !arguments.has("--no-headers")
             try TextTable.printText(
                 json ? document(name, history: history).encoded + "\n" : table(history).text(withHeadings: headings))
@@ -45,10 +45,22 @@ enum GroupExplain {
                 """)
             var sampler = GroupLagSampler(session, coordinator: session.coordinator(of: name))
             if let note = GroupListing.note(try sampler.fetchLag()) { session.printDiagnostic(note) }
-            if history.type == "share" {
-                for note in try session.shareReport(of: name).notes { session.printDiagnostic(note) }
-            }
         }
+    }
+
+    /// The coordinator has no history for a queue that only AMQP clients use, and does not see AMQP consumers.
+    private static func history(of name: String, session: Session) throws -> GroupHistory {
+        let coordinator = session.coordinator(of: name)
+        guard QueueReport.hasQueuePrefix(name), let group = try? session.describeGroupOrQueue(coordinator),
+            group.queue != nil
+        else { return try session.history(coordinator) }
+        var history = GroupHistory()
+        do { history = try session.history(coordinator) } catch let failure as Failure where failure.code == .notFound {
+            history.type = group.type
+        }
+        history.state = group.state
+        if group.members.isEmpty { history.isIdle = group.lacksConsumers }
+        return history
     }
 
     private static func listing(_ events: [GroupHistoryEvent]) -> Listing<GroupHistoryEvent> {

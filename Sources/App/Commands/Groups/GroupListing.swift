@@ -24,7 +24,6 @@ enum GroupListing {
         }
         if let note = GroupTasks.note(report.group, history: report.history) { return note }
         let lag = report.lag
-        let hasMembers = !report.group.members.isEmpty
         let laggingCount = report.partitions.count { $0.lag > 0 }
         let notes =
             (laggingCount > 1 ? ["total lag is \(lag) records across \(laggingCount) partitions"] : [])
@@ -32,7 +31,8 @@ enum GroupListing {
             + sample.shares.notes
             + (report.isPaused ? ["\(report.group.state) (paused)"] : []) + report.stalls.map(\.text)
             + report.stalls.prefix(1).map { $0.advice(for: report.group.id.printable) }
-            + (lag > 0 && !hasMembers && report.stalls.isEmpty ? ["it has no members; start its consumers"] : [])
+            + (lag > 0 && report.group.lacksConsumers && report.stalls.isEmpty
+                ? ["it has no members; start its consumers"] : [])
         return notes.isEmpty ? nil : notes.map { "group \(report.group.id): \($0)" }.joined(separator: "\n")
     }
 
@@ -111,7 +111,9 @@ enum GroupListing {
             .both(
                 "STATE", key: "state", value: { .string($0.state) },
                 cell: { dash($0.state) + (paused.contains($0.id) ? " (paused)" : "") }),
-            .both("COORDINATOR", key: "coordinator") { .int($0.coordinator.rawValue) },
+            .both(
+                "COORDINATOR", key: "coordinator", value: { .int($0.coordinator.rawValue) },
+                cell: { $0.coordinator == .none ? "-" : "\($0.coordinator.rawValue)" }),
             .json("paused") { .bool(paused.contains($0.id)) }
         )
     }

@@ -20,12 +20,17 @@ struct ShareReport {
     var notes: [String] {
         var notes = records.compactMap { records -> String? in
             let texts =
-                [records.countText, records.oldest?.text, records.problem, records.stallReason].compactMap { $0 }
+                [
+                    records.amqpConsumerText, records.countText, records.oldest?.text, records.problem,
+                    records.stallReason,
+                ].compactMap { $0 }
                 + records.losses
             return texts.isEmpty ? nil : "\(records.partition): \(texts.joined(separator: "; "))"
         }
         if let deadLetters, deadLetters.count > 0 {
-            notes.append("\(deadLetters.count) dead letters in \(deadLetters.topic); martlet dlq peek shows them")
+            let count = counted(deadLetters.count, singular: "dead letter")
+            notes.append(
+                "\(count) in \(deadLetters.topic); martlet dlq peek shows \(deadLetters.count == 1 ? "it" : "them")")
         }
         return notes
     }
@@ -43,10 +48,15 @@ struct ShareReport {
         }
         let dead = deadLetters.map { Json.object([("topic", .string($0.topic)), ("waiting", .int($0.count))]) }
         return [("unfinished", .array(partitions)), ("dead_letters", dead ?? .null)]
+            + records.compactMap(\.amqpConsumerCount).prefix(1).map { ("amqp_consumers", Json.int($0)) }
     }
 }
 
 extension ShareRecords {
+    var amqpConsumerText: String? {
+        amqpConsumerCount.flatMap { $0 > 0 ? counted($0, singular: "AMQP consumer") : nil }
+    }
+
     /// A summary such as `3 unacked, 1 delayed after a failure`, or nil if all counts are zero.
     fileprivate var countText: String? {
         let texts = [
@@ -59,7 +69,7 @@ extension ShareRecords {
 
 extension ShareRecords.Oldest {
     fileprivate var text: String {
-        let owner = member.isEmpty ? "" : " by \(member)"
+        let owner = isHeldByAmqp ? " by an AMQP client" : member.isEmpty ? "" : " by \(member)"
         let time = remaining > .zero ? " for another \(TimeExpression.text(remaining))" : ""
         return "oldest at offset \(offset), delivery attempt \(deliveryCount), \(state)\(owner)\(time)"
     }

@@ -67,16 +67,24 @@ package enum DeadLetterCommand {
     static func topic(_ arguments: Arguments, session: Session) throws -> DeadLetterTopic {
         try arguments.requireAtMost(arguments.has("-g") ? 0 : 1)
         guard let group = arguments.value("-g") else {
-            return try topic(named: arguments.required(0, name: "TOPIC"), session: session)
+            let name = try arguments.required(0, name: "TOPIC")
+            let topic = try topic(named: name, session: session)
+            if QueueReport.hasQueuePrefix(name), let hint = DeadLetterExchange.hint(for: name, session: session) {
+                session.printDiagnostic(hint)
+            }
+            return topic
         }
         let entries: [ConfigEntry] = try session.admin { $0.describeConfigs(.group(group), completion: $1) }
+        let hint = QueueReport.hasQueuePrefix(group) ? DeadLetterExchange.hint(for: group, session: session) : nil
         guard let name = entries[DeadLetterTopic.nameKey], !name.isEmpty else {
+            if let hint { throw Failure(hint, code: .notFound) }
             throw Failure(
                 """
                 group '\(group.printable)' has no dead-letter topic; set one with martlet group set \
                 \(group.shellQuoted) \(DeadLetterTopic.nameKey)=dlq.NAME
                 """, code: .notFound)
         }
+        if let hint { session.printDiagnostic(hint) }
         return try topic(named: name, session: session)
     }
 
@@ -84,6 +92,7 @@ package enum DeadLetterCommand {
         do throws(ClientError) {
             return try DeadLetterTopic(name, client: session)
         } catch .refused(.unknownTopicOrPartition, _) {
+            if let hint = DeadLetterExchange.hint(for: name, session: session) { throw Failure(hint, code: .notFound) }
             throw Failure(
                 "topic '\(name.printable)' does not exist; martlet dlq list shows the dead-letter topics",
                 code: .notFound)
@@ -128,20 +137,23 @@ package enum DeadLetterCommand {
         }
         // Hints are optional, so errors are ignored.
         let groups: [ListedGroup]? = try? session.admin { $0.listGroups(types: ["share"], completion: $1) }
-        let topics =
-            (try? session.values(of: DeadLetterTopic.nameKey, for: (groups ?? []).map { .group($0.id) })) ?? [:]
+        let names = Set((groups ?? []).map(\.id)).union(enabled.keys.filter(QueueReport.hasQueuePrefix))
+        let topics = (try? session.values(of: DeadLetterTopic.nameKey, for: names.sorted().map { .group($0) })) ?? [:]
         let used = topics.filter { !$0.value.isEmpty }.sorted { $0.key < $1.key }
         for (group, topic) in used where enabled[topic] != "true" {
             if let hint = session.deadLetterHint(topic) { hints.append("group \(group): \(hint)") }
         }
-        if isEmpty, used.isEmpty {
+        let exchanges =
+            enabled.keys.contains(where: QueueReport.hasQueuePrefix)
+            ? DeadLetterExchange.hintsForAllQueues(session) : []
+        if isEmpty, used.isEmpty, exchanges.isEmpty {
             hints.append(
                 """
                 there is no dead-letter topic; configure one for a share group with martlet group set GROUP \
                 \(DeadLetterTopic.nameKey)=dlq.NAME
                 """)
         }
-        return hints
+        return hints + exchanges
     }
 
     private static func latest(_ topic: DeadLetterTopic, session: Session) throws -> Timestamp? {
@@ -183,17 +195,19 @@ package enum DeadLetterCommand {
             (partition: $0.partition, start: $0.start, end: onlyRedriven ? min($0.redriven, $0.end) : $0.end)
         }
         .filter { $0.end > $0.start }
-        let count = ranges.reduce(0) { $0 + ($1.end - $1.start) }
+        let count = counted(ranges.reduce(0) { $0 + ($1.end - $1.start) }, singular: "dead letter")
         guard !ranges.isEmpty else {
             return session.printDiagnostic("there are no dead letters to delete in \(topic.name)")
         }
-        let pending = onlyRedriven ? "" : ", of which \(topic.pendingCount) have not been redriven"
-        try arguments.confirm("Delete \(count) dead letters from \(topic.name)\(pending)?")
+        let pending =
+            onlyRedriven
+            ? "" : ", of which \(topic.pendingCount) \(topic.pendingCount == 1 ? "has" : "have") not been redriven"
+        try arguments.confirm("Delete \(count) from \(topic.name)\(pending)?")
         let outcomes: [OffsetLookupResult] = try session.admin {
             $0.deleteRecords(ranges.map { ($0.partition, $0.end) }, completion: $1)
         }
         if let error = outcomes.lazy.compactMap(\.error).first { throw Failure(error) }
-        session.printDiagnostic("deleted \(count) dead letters from \(topic.name)")
+        session.printDiagnostic("deleted \(count) from \(topic.name)")
     }
 }
 

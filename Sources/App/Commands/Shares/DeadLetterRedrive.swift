@@ -70,7 +70,9 @@ enum DeadLetterRedrive {
             .both("TO", key: "topic") { .string($0.key) }, .both("RECORDS", key: "records") { .int($0.value) }
         ).print(arguments) { .object([("from", .string(topic.name)), ("executed", .bool(shouldExecute)), ("to", $0)]) }
         if redriveRun.skipped > 0 {
-            session.printDiagnostic("skipped \(redriveRun.skipped) dead letters whose original record no longer exists")
+            session.printDiagnostic(
+                "skipped \(counted(redriveRun.skipped, singular: "dead letter")) whose original record no longer exists"
+            )
         }
         if redriveRun.redrivenCounts.isEmpty {
             session.printDiagnostic("there are no dead letters to redrive in \(topic.name)")

@@ -29,6 +29,11 @@ package enum QueueCommand {
         "vhost", "type", "consumers", "durable", "auto_delete", "exclusive", "arguments", "policy", "operator_policy",
         "effective_policy_definition",
     ]
+    /// The topic and group settings that `describe` omits from its text in favor of the effective values.
+    private static let resolvedKeys = [
+        EffectiveQueueSetting.shareLimitKey, "martlet.share.retry.delays", QueueConfiguration.ttlKey,
+        QueueConfiguration.recordsKey, QueueConfiguration.bytesKey, QueueConfiguration.overflowKey,
+    ]
     private static let statesHelp = """
         READY messages are waiting for a consumer, UNACKED messages are delivered but not yet acknowledged,
         DELAYED messages are waiting for their delivery time or a retry, and DEAD messages are in the
@@ -67,7 +72,7 @@ package enum QueueCommand {
         name: "get", summary: "Consume messages from a queue and print them.", arguments: "QUEUE",
         details: """
             The messages are acknowledged, which removes them from the queue. With --requeue, they stay in place
-            unchanged, and -o json includes their AMQP properties. You can also read messages without removing
+            unchanged. JSON output includes their AMQP properties. You can also read messages without removing
             them with martlet consume queue.NAME.
             """,
         options: [
@@ -162,6 +167,7 @@ package enum QueueCommand {
         guard try !arguments.wantsJson() else {
             let values = Json.object(settings.map { ($0.key, .string($0.value)) })
             attributes += [("dead_letter_topic", .optional(queue.report?.deadLetterTopic)), ("settings", values)]
+            attributes.append(("effective_settings", queue.definition?["effective_settings"] ?? .null))
             try Json.object(
                 attributes + [("bindings", .array(bindings)), ("notes", .array(notes.map(Json.string)))]
             )
@@ -170,15 +176,27 @@ package enum QueueCommand {
         }
         var table = TextTable("FACT", "VALUE")
         table.rows = attributes.map { [$0.0.replacing("_", with: " "), $0.1.cell] }
-        table.rows += settings.map {
+        let effective = queue.definition.flatMap {
+            EffectiveQueueSetting.all(of: $0, shareLimit: entries[EffectiveQueueSetting.shareLimitKey])
+        }
+        table.rows += settings.filter { effective == nil || !resolvedKeys.contains($0.key) }.map {
             [$0.name.replacing("-", with: " "), SettingUnit.humanReadable(of: $0.value, key: $0.key) ?? $0.value]
         }
-        let exchange =
-            queue.definition?["arguments"]?["x-dead-letter-exchange"]
-            ?? queue.definition?["effective_policy_definition"]?["dead-letter-exchange"]
-        let routed = exchange?.text.map { "to the exchange \(ExchangeCommand.pathName($0))" }
-        table.rows.append(["dead letters", queue.report?.deadLetterTopic ?? routed ?? "not kept"])
-        try TextTable.printText(table.text(withHeadings: false) + BindingDestinationKind.table(of: bindings))
+        let routed = queue.definition.flatMap(DeadLetterExchange.init).map { "to the exchange \($0.name)" }
+        table.rows.append([
+            "dead letters",
+            routed ?? queue.report?.deadLetterTopic ?? (queue.definition == nil ? "unknown" : "not kept"),
+        ])
+        var sources = TextTable("SETTING", "VALUE", "SOURCE")
+        sources.rows = (effective ?? []).map { [$0.name, $0.value, $0.source] }
+        let sourceText = sources.rows.isEmpty ? "" : "\n" + sources.text(withHeadings: true)
+        try TextTable.printText(
+            table.text(withHeadings: false) + sourceText + BindingDestinationKind.table(of: bindings))
+        if effective == nil, !settings.isEmpty {
+            let requirement = queue.definition == nil ? "DESCRIBE_CONFIGS on the cluster" : "a newer broker"
+            session.printDiagnostic(
+                "these are the topic and group settings; showing the effective values requires \(requirement)")
+        }
         for note in notes { session.printDiagnostic(note) }
     }
 
@@ -216,18 +234,21 @@ package enum QueueCommand {
                 --offset start -e
                 """)
         }
-        guard let report = queue.report, !arguments.has("--requeue") else {
+        // A share consumer cannot acquire messages that an AMQP client requeued at the back.
+        let requeuedCount = queue.report?.records?.requeuedAtBack ?? 0
+        guard let report = queue.report, !arguments.has("--requeue"),
+            requeuedCount == 0 || report.readyCount != requeuedCount
+        else {
             try queue.fetchDefinition(session)
             return try QueueTransfer.get(requestedCount, of: queue, arguments: arguments, session: session)
         }
-        let count = min(requestedCount, report.readyCount ?? requestedCount)
+        let count = min(requestedCount, report.readyCount.map { $0 - requeuedCount } ?? requestedCount)
         guard count > 0 else { return session.printDiagnostic("queue \(queue.name.printable) has no ready messages") }
         try WorkJob(arguments, queue: (report.topic, count)).run()
     }
 
-    /// Purges an AMQP-declared queue through the management API, which keeps unacked messages. Any other queue,
-    /// including one whose definition the user may not read, loses all records up to the high watermark (offset -1 in
-    /// DeleteRecords).
+    /// Purges an AMQP-declared queue through the management API, which keeps unacked messages. Any other queue
+    /// loses all records up to the high watermark (offset -1 in DeleteRecords).
     @Sendable private static func runPurge(_ arguments: Arguments) throws {
         let session = try Session(arguments)
         var queue = try queue(arguments, session: session, isExact: true)
@@ -236,27 +257,51 @@ package enum QueueCommand {
             throw Failure(
                 "a stream cannot be purged; delete messages with martlet topic delete-records \(queue.topic ?? "")")
         }
-        let totalCount = queue.report?.records.map { "\($0.undelivered + $0.available + $0.acquired + $0.delayed)" }
-        let keepsUnacked = if case .bool(true) = queue.definition?["declared_by_amqp"] { true } else { false }
-        let count = (keepsUnacked ? queue.definition?["messages_ready"]?.text : totalCount) ?? "all"
+        let keepsUnacked = try queue.wasDeclaredOverAmqp(session)
+        let usesManagement = keepsUnacked && queue.definition != nil
+        let number =
+            usesManagement ? queue.definition?["messages_ready"]?.integer : queue.report?.records?.unfinishedCount
+        let count = number.map { counted($0, singular: "message") } ?? "all messages"
         let scheduledCount = queue.report?.scheduledCount ?? 0
         let extent =
             (keepsUnacked ? "" : ", including unacked messages")
-            + (scheduledCount > 0 ? ", and cancel \(scheduledCount) delayed messages" : "")
+            + (scheduledCount > 0 ? ", and cancel \(counted(scheduledCount, singular: "delayed message"))" : "")
         try arguments.confirm(
-            "Delete \(count) messages from queue \(queue.name.printable)\(arguments.virtualHostSuffix)\(extent)?")
+            "Delete \(count) from queue \(queue.name.printable)\(arguments.virtualHostSuffix)\(extent)?")
+        let end = keepsUnacked && !usesManagement ? try purgeableEnd(of: &queue, session: session) : Offset(-1)
         // Cancel first, so that a message that becomes due meanwhile is purged.
         if let topic = queue.backingTopic?.name {
             cancelDelayed(of: topic, knownCount: scheduledCount, session: session)
         }
-        if !keepsUnacked, let topic = queue.backingTopic?.name {
-            let all = [(TopicPartition(topic, 0), Offset(-1))]
+        if !usesManagement, let topic = queue.backingTopic?.name {
+            let all = [(TopicPartition(topic, 0), end)]
             let outcomes: [OffsetLookupResult] = try session.admin { $0.deleteRecords(all, completion: $1) }
             if let error = outcomes.first?.error { throw Failure(error) }
         } else {
             try session.sendManagementRequest(.delete, path: queue.managementPath + ["contents"])
         }
-        session.printDiagnostic("deleted \(count) messages from queue \(queue.name.printable)")
+        session.printDiagnostic("deleted \(count) from queue \(queue.name.printable)")
+    }
+
+    /// Returns the offset up to which a user without the management API may delete an AMQP queue's records.
+    /// DeleteRecords cannot skip unacked messages, so this throws unless the leader reports that there are none.
+    private static func purgeableEnd(of queue: inout ResolvedQueue, session: Session) throws -> Offset {
+        let partition = TopicPartition(queue.topic ?? "", 0)
+        // Read the end first, so that the report covers every message below it.
+        let end = try Failure.wrapping { try session.offsets([(partition, .end)]) }.first
+        if let error = end?.error { throw Failure(error) }
+        try queue.fetchReport(session)
+        guard let end, let records = queue.report?.records,
+            records.hasCounts ? records.acquired + records.archiving == 0 : records.undelivered == 0
+        else {
+            throw Failure(
+                """
+                queue '\(queue.name.printable)' was not purged: it may have unacked messages, and keeping them \
+                requires ALTER_CONFIGS on the cluster. Purge it from an AMQP client, or stop its consumers and \
+                retry with DESCRIBE on its group
+                """, code: .unauthorized)
+        }
+        return end.offset
     }
 
     /// Only warns on failure: canceling needs DELETE on the topic, which purging an AMQP queue does not.
@@ -265,7 +310,7 @@ package enum QueueCommand {
             $0.cancelDelayedRecords(of: topic, selector: .all, completion: $1)
         }
         if let count = result?.cancelledCount, count > 0 {
-            session.printDiagnostic("canceled \(count) delayed messages")
+            session.printDiagnostic("canceled \(counted(count, singular: "delayed message"))")
         }
         guard !(result?.isComplete ?? (knownCount == 0)) else { return }
         session.printDiagnostic("delayed messages may remain; cancel them with martlet scheduled cancel \(topic) --all")

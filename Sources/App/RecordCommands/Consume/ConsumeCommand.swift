@@ -26,6 +26,7 @@ package enum ConsumeCommand {
             date, %k key, %s value, %h headers, %K and %S key and value sizes (-1 for null), and the escapes
             %% \\n \\t \\r \\0 \\xHH. As in rpk, %v{hex} and %v{base64} encode the bytes (also for %k and %t),
             and %d{strftime[%F %T]} formats the timestamp in UTC.
+            For AMQP messages, %h prints the decoded headers, and -o json adds the exchange and properties.
             On a terminal, control characters are escaped, as in \\u{1b}; files and pipes get the raw bytes.
             With -g, consumption starts at the group's committed offsets. A partition with no committed offset
             starts at the end, or at the beginning with --from-beginning or -e.

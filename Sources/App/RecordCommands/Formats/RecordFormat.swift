@@ -183,7 +183,7 @@ package struct RecordFormat: Sendable {
             case .value(let encoding): try put(record.value, encoding: encoding, to: output)
             case .keySize: try output.write(String(record.key?.count ?? -1))
             case .valueSize: try output.write(String(record.value?.count ?? -1))
-            case .headers: try put(record.headers, to: output)
+            case .headers: try put(AmqpEnvelope.expanding(record.headers), to: output)
             }
         }
     }
@@ -223,8 +223,7 @@ package struct RecordFormat: Sendable {
 
 extension RecordJson {
     /// Writes one JSON line. `isForTerminal` also escapes the control characters that JSON leaves unescaped.
-    static func write(_ record: Record, of partition: TopicPartition, to output: Output, isForTerminal: Bool) throws {
-        let line = line(record, of: partition)
+    static func write(_ line: [UInt8], to output: Output, isForTerminal: Bool) throws {
         guard isForTerminal else { return try output.write(bytes: line) }
         let shown = String(decoding: line, as: UTF8.self).unicodeScalars.map { scalar in
             guard scalar.value >= 0x7f, String(scalar).printable.hasPrefix("\\") else { return String(scalar) }

@@ -10,15 +10,19 @@ final class RecordPrinter {
     let output = Output()
     private let format: RecordFormat
     private let isJson: Bool
+    /// Whether every JSON line has AMQP properties, even for records from Kafka producers.
+    private let printsMessages: Bool
 
-    init(_ format: RecordFormat, isJson: Bool) {
+    init(_ format: RecordFormat, isJson: Bool, printsMessages: Bool = false) {
         self.format = format
         self.isJson = isJson
+        self.printsMessages = printsMessages
     }
 
     func print(_ record: Record, of partition: TopicPartition) throws {
         if isJson {
-            try RecordJson.write(record, of: partition, to: output, isForTerminal: format.isForTerminal)
+            let line = RecordJson.line(record, of: partition, asMessage: printsMessages)
+            try RecordJson.write(line, to: output, isForTerminal: format.isForTerminal)
         } else {
             try format.write(record, of: partition, to: output)
         }

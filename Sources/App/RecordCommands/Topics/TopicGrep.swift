@@ -18,6 +18,7 @@ package enum TopicGrep {
         details: """
             Prints the records whose value contains TEXT and that match all filter options. Matching is
             case-sensitive. See martlet consume --help for the format syntax. Exits with 1 if nothing matches.
+            In AMQP messages, --header also matches properties, such as message_id.
             """,
         options: [
             OptionSpec("--key", "-k", value: "TEXT", help: "Only records whose key contains TEXT."),

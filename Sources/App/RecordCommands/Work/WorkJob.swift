@@ -70,7 +70,8 @@ package final class WorkJob {
         parallelism = try arguments.int("--parallel", in: 1...1000) ?? 1
         recordLimit = try queue?.count ?? arguments.int("-n", in: 1...Int.max)
         timeLimit = try arguments.duration("--time-limit") ?? .seconds(3600)
-        printer = RecordPrinter(try arguments.recordFormat(), isJson: try arguments.wantsJson())
+        printer = RecordPrinter(
+            try arguments.recordFormat(), isJson: try arguments.wantsJson(), printsMessages: queue != nil)
         let topics = try queue.map { [$0.topic] } ?? arguments.names(or: "-t")
         let isQueue = queue != nil || (topics.count == 1 && topics[0].hasPrefix(QueueReport.prefix))
         guard let group = arguments.value("-g") ?? (isQueue ? topics[0] : nil), !group.isEmpty else {
@@ -182,7 +183,8 @@ package final class WorkJob {
         case .stop:
             guard isStopping else {
                 if !running.isEmpty {
-                    session.printDiagnostic("martlet work: waiting for \(running.count) running commands")
+                    session.printDiagnostic(
+                        "martlet work: waiting for \(counted(running.count, singular: "running command"))")
                 }
                 return stop()
             }

@@ -17,6 +17,8 @@ package struct ShareRecords: Hashable, Sendable {
         package var member: String
         /// Time until the record's acquisition lock or retry delay expires.
         package var remaining: Duration
+        /// Whether the record was delivered over AMQP, which has no lock timeout.
+        package var isHeldByAmqp = false
     }
 
     package var partition: TopicPartition
@@ -41,6 +43,12 @@ package struct ShareRecords: Hashable, Sendable {
     package var losses: [String] = []
     /// Whether a leader reported counts. If not, only `losses` is meaningful.
     package var hasCounts = false
+    /// Nil unless this is a queue's own group. Older brokers do not report it.
+    package var amqpConsumerCount: Int?
+    /// The number of `available` records that were requeued at the back of a queue. Only AMQP can deliver them.
+    package var requeuedAtBack = 0
+
+    package var unfinishedCount: Int64 { Int64(undelivered + available + acquired + delayed + archiving) }
 }
 
 extension Admin {
@@ -54,8 +62,8 @@ extension Admin {
 }
 
 extension ShareRecords {
-    /// Parses the entries named "partition.NAME", "oldest.NAME", "problem.NAME", "standstill.NAME", "active.NAME" and
-    /// "lost.NAME". Ignores others, which come from newer releases.
+    /// Parses the entries named "partition.NAME", "oldest.NAME", "problem.NAME", "standstill.NAME", "active.NAME",
+    /// "lost.NAME" and "amqp.NAME". Ignores others, which come from newer releases.
     static func parse(_ entries: [ConfigEntry]) -> [ShareRecords] {
         var found: [TopicPartition: ShareRecords] = [:]
         for entry in entries {
@@ -71,10 +79,25 @@ extension ShareRecords {
             case "standstill": found[partition, default: ShareRecords(partition: partition)].stallReason = entry.value
             case "active": found[partition, default: ShareRecords(partition: partition)].activeMember = entry.value
             case "lost": found[partition, default: ShareRecords(partition: partition)].addLoss(parts)
+            case "amqp": found[partition, default: ShareRecords(partition: partition)].setAmqpCounts(parts)
             default: continue
             }
         }
-        return Array(found.values)
+        return found.values.map { reported in
+            var records = reported
+            records.requeuedAtBack = min(records.requeuedAtBack, records.acquired)
+            records.acquired -= records.requeuedAtBack
+            records.available += records.requeuedAtBack
+            // The leader does not say which of the acquired records were requeued.
+            if records.requeuedAtBack > 0, records.oldest?.isHeldByAmqp == true { records.oldest = nil }
+            return records
+        }
+    }
+
+    private mutating func setAmqpCounts(_ parts: [String]) {
+        guard parts.count >= 2 else { return }
+        amqpConsumerCount = Int(parts[0])
+        requeuedAtBack = max(0, Int(parts[1]) ?? 0)
     }
 
     private mutating func addLoss(_ parts: [String]) {
@@ -111,8 +134,10 @@ extension ShareRecords.Oldest {
         else {
             return nil
         }
+        // Brokers report a lock without a timeout as one that lasts for centuries.
+        let isHeldByAmqp = parts[1] == "acquired" && remaining > 365 * 86_400_000
         self.init(
             offset: Offset(offset), state: parts[1], deliveryCount: count, member: parts[3],
-            remaining: .milliseconds(remaining))
+            remaining: isHeldByAmqp ? .zero : .milliseconds(remaining), isHeldByAmqp: isHeldByAmqp)
     }
 }

@@ -26,6 +26,9 @@ package struct QueueReport: Sendable {
         topic.hasPrefix(prefix) ? String(topic.dropFirst(prefix.count)) : topic
     }
 
+    /// Whether a topic or group is named like a queue's. `queue-` precedes names that contain a hash.
+    package static func hasQueuePrefix(_ name: String) -> Bool { name.hasPrefix(prefix) || name.hasPrefix("queue-") }
+
     /// Returns the queues among `topics`, or among all topics if it is nil.
     package static func queues(among topics: [String]? = nil, client: some BlockingClient) throws(ClientError)
         -> [TopicInfo]
@@ -84,7 +87,7 @@ package struct QueueReport: Sendable {
         return counts
     }
 
-    private static func records(of queues: [TopicInfo], client: some BlockingClient) throws(ClientError) -> [String:
+    static func records(of queues: [TopicInfo], client: some BlockingClient) throws(ClientError) -> [String:
         ShareRecords]
     {
         var found: [String: ShareRecords] = [:]

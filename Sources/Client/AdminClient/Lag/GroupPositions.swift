@@ -20,7 +20,7 @@ package struct GroupPositions: Sendable {
     package init(_ coordinator: Confined<CoordinatorClient>, client: some BlockingClient, topics: [String] = [])
         throws(ClientError)
     {
-        group = try client.perform { $0.describeGroup(coordinator.value, completion: $1) }
+        group = try client.describeGroupOrQueue(coordinator)
         var offsets: [TopicPartition: Offset] = [:]
         if group.type == "share" {
             let shared: [ShareOffset] = try client.perform { $0.shareOffsets(coordinator.value, completion: $1) }
@@ -30,6 +30,8 @@ package struct GroupPositions: Sendable {
                 offsets[item.partition] = item.start
                 unfinished[item.partition] = item.lag
             }
+            // A queue's leader also knows the acknowledgements that are not stored yet.
+            if let queue = group.queue, queue.hasCounts { unfinished[queue.partition] = queue.unfinishedCount }
         } else {
             let committed: [CommittedOffset] = try client.perform {
                 $0.fetchOffsets(coordinator.value, partitions: nil, completion: $1)
@@ -49,6 +51,8 @@ package struct GroupPositions: Sendable {
         let bounds = try client.bounds(of: partitions.sorted())
         for partition in partitions {
             guard let bounds = bounds[partition] else { continue }
+            // A queue that was never consumed starts at its first message.
+            if partition == group.queue?.partition, offsets[partition] == nil { offsets[partition] = bounds.start }
             positions[partition] = ConsumerLagPosition(
                 committed: offsets[partition], start: bounds.start, end: bounds.end)
         }
@@ -58,6 +62,7 @@ package struct GroupPositions: Sendable {
 extension DescribedGroup {
     /// Returns the topics that the group is expected to consume in full.
     package func topics(withOffsets committed: Set<String>, history: GroupHistory?) -> Set<String> {
+        if queue != nil { return [id] }
         // A started share group has offsets for all of its partitions. A group without a protocol type never had
         // members.
         guard type != "share", !protocolType.isEmpty || !members.isEmpty else { return [] }

@@ -13,6 +13,8 @@ package struct ListedGroup: Hashable, Sendable {
     package var protocolType: String
     package var state: String
     package var coordinator: NodeId
+    /// Set only for a queue's own group, by `addingQueues`.
+    package var queue: ShareRecords?
 }
 
 /// A member of a group.
@@ -48,6 +50,8 @@ package struct DescribedGroup: Hashable, Sendable {
     package var members: [DescribedMember] = []
     /// The topology of a streams group.
     package var subtopologies: [DescribedSubtopology] = []
+    /// Set only for a queue's own group, by `describeGroupOrQueue`.
+    package var queue: ShareRecords?
 
     /// Returns the member to which a partition is assigned.
     package func owner(of partition: TopicPartition) -> DescribedMember? {

@@ -1,5 +1,6 @@
 // A record that a consumer could not process, in a dead-letter topic. Its headers name the source and the reason, in
-// the format of share groups (KIP-1191), of Kafka Connect (KIP-298) or of Spring.
+// the format of share groups (KIP-1191), of Kafka Connect (KIP-298) or of Spring. For an AMQP message, `x-death`
+// supplies only the reason.
 
 package import Basics
 package import Bytes
@@ -51,6 +52,12 @@ package struct DeadLetter: Sendable {
         group = text("group", "original-consumer-group")
         deliveryCount = text("delivery.count")
         reason = text("message", "exception.message", "exception-message")
+        if reason == nil,
+            let death = AmqpEnvelope(headers: originalHeaders)?.properties["headers"]?["x-death"]?.items.first,
+            let cause = death["reason"]?.text, let queue = death["queue"]?.text
+        {
+            reason = "\(cause) in queue \(queue)"
+        }
     }
 
     /// Decodes a binary integer, as Spring writes them.

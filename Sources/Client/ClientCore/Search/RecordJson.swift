@@ -1,19 +1,22 @@
-// Formats records as JSON Lines.
+// Formats records as JSON Lines. An AMQP message also gets `exchange` and `properties`, decoded from its `amqp` header.
+// That header stays in `headers`, so that `martlet produce --input json` copies the record exactly.
 
 package import Basics
 package import Bytes
 package import Records
 
 package enum RecordJson {
-    /// Returns the record as one line.
-    package static func line(_ record: Record, of partition: TopicPartition) -> [UInt8] {
+    /// Returns the record as one line. With `asMessage`, a Kafka producer's record gets the AMQP fields too.
+    package static func line(_ record: Record, of partition: TopicPartition, asMessage: Bool = false) -> [UInt8] {
         var line: [UInt8] = []
         line.reserveCapacity(128 + (record.value?.count ?? 0))
         line += "{\"topic\":".utf8
         JsonText.quote(partition.topic.utf8, into: &line)
         line +=
             ",\"partition\":\(partition.partition),\"offset\":\(record.offset),\"timestamp\":\(record.timestamp)".utf8
-        addContent(record.key, value: record.value, headers: record.headerCount > 0 ? record.headers : [], line: &line)
+        addContent(
+            record.key, value: record.value, headers: record.headerCount > 0 ? record.headers : [],
+            asMessage: asMessage, line: &line)
         line += "}\n".utf8
         return line
     }
@@ -26,9 +29,17 @@ package enum RecordJson {
     }
 
     /// Appends the key, value and headers, each preceded by a comma.
-    private static func addContent(_ key: ByteSlice?, value: ByteSlice?, headers: [RecordHeader], line: inout [UInt8]) {
+    private static func addContent(
+        _ key: ByteSlice?, value: ByteSlice?, headers: [RecordHeader], asMessage: Bool = false, line: inout [UInt8]
+    ) {
         field("key", bytes: key, line: &line)
         field("value", bytes: value, line: &line)
+        if let envelope = AmqpEnvelope(headers: headers) ?? (asMessage ? AmqpEnvelope(kafkaHeaders: headers) : nil) {
+            line += ",\"exchange\":".utf8
+            JsonText.quote(envelope.exchange.utf8, into: &line)
+            line += ",\"properties\":".utf8
+            envelope.properties.append(to: &line)
+        }
         guard !headers.isEmpty else { return }
         line += ",\"headers\":[".utf8
         for (index, header) in headers.enumerated() {

@@ -20,6 +20,8 @@ package protocol QueueFrontend: AnyObject {
     func updateView()
     /// Metrics; nil until the front end is first used.
     var sample: AmqpSample? { get }
+    /// The counts of one queue; nil unless this node leads it and the front end is in use.
+    func sample(ofQueue id: Uuid) -> AmqpSample.Queue?
     /// The node is about to hand over its leaderships. `completion` runs when the state that the next leaders need is
     /// stored.
     func prepareHandover(_ completion: @escaping () -> Void)

@@ -2,6 +2,7 @@
 
 import AmqpWire
 import Bytes
+import Records
 
 /// A stream has the same commands, and the same end, wherever it is cut.
 func fuzzFrames(cutAt cut: Int, _ bytes: [UInt8]) {
@@ -25,7 +26,10 @@ private func commands(in parts: [ByteSlice]) -> (count: Int, error: AmqpError.Co
 }
 
 func fuzzProperties(_ bytes: [UInt8]) {
+    // The prefix is an empty exchange name and one empty routing key.
+    let envelope = AmqpEnvelope(headers: [RecordHeader(key: "amqp", value: ByteSlice([0, 1, 0] + bytes))])
     guard let properties = try? Properties(ByteSlice(bytes)) else { return }
+    precondition(envelope != nil || bytes.count > 128 << 10, "the tools decode all properties that the broker accepts")
     // A change has them encoded anew.
     var changed = properties
     changed.headers = properties.headers

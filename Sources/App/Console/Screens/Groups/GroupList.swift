@@ -7,16 +7,20 @@ import ClientCore
 import Environment
 
 enum GroupList {
+    /// Bounds the cost of a page load. The queue list, which the broker paginates, shows all queues.
+    private static let maxQueues = 200
+
     static func show(_ request: PageRequest) throws -> PageResponse {
         let query = request.query
         let listed: [ListedGroup] = try request.userSession.perform { $0.listGroups(completion: $1) }
-        let all = listed.filter { !$0.isRedriveGroup }
+        let all = request.userSession.addingQueues(to: listed.filter { !$0.isRedriveGroup }, limit: maxQueues)
         let reports = try BrokerReports(request.userSession)
         let shares = ShareBacklogs(all, userSession: request.userSession)
         var lags = reports.groupLags
         for (name, backlog) in shares.groups { lags[name] = backlog.lag }
         let searchTerm = query["q"].lowercased()
         var found = all.filter { searchTerm.isEmpty || $0.id.lowercased().contains(searchTerm) }
+        found.sort { $0.id < $1.id }
         let isByLag = query["sort"] != "name" && !lags.isEmpty
         if isByLag { found.sort { (lags[$1.id]?.records ?? 0, $0.id) < (lags[$0.id]?.records ?? 0, $1.id) } }
         let firstPageQuery = query.with(("page", ""))
@@ -39,11 +43,14 @@ enum GroupList {
             searchTerm.isEmpty
             ? "There are no groups. A group is created when its first consumer joins."
             : "No groups match “\(searchTerm)”."
+        let more: Html =
+            all.contains { $0.queue != nil }
+            ? "<p class=\"hint\">For a complete list of queues, see <a href=\"queues\">Queues</a>.</p>" : .none
         let body: Html = """
             <div class="title"><h1>Groups</h1></div>
             \(FormField.search("Find a group", query: query))
             <p class="count" role="status">\(DisplayFormat.count(found.count, singular: "group"))</p>
-            \(table.html)
+            \(table.html)\(more)
             """
         return .page(Page(title: "Groups", section: .groups, body: body, isLive: true))
     }

@@ -60,6 +60,10 @@ struct ShareBacklogs {
             }
             groups[name] = backlog
         }
+        for group in listed {
+            guard let queue = group.queue, queue.hasCounts || queue.undelivered > 0 else { continue }
+            groups[group.id, default: Backlog()].topics[group.id] = queue.unfinishedCount
+        }
     }
 
     /// Dead-letter topics with records that have not been redriven.

@@ -26,6 +26,8 @@ enum ShareGroupPage {
         let name = request.query["name"]
         let report = try ConsoleGroupHandle.open(name, userSession: request.userSession) { try loadReport($0) }
         let deadLetters = report.deadLetters?.link ?? "–"
+        let amqpConsumers: [(name: String, value: Html)] =
+            report.group.queue?.amqpConsumerCount.map { [("AMQP consumers", "\(DisplayFormat.count($0))")] } ?? []
         let body: Html = """
             \(Layout.breadcrumbs(("Groups", "groups")))
             <div class="title"><h1>\(name)</h1></div>
@@ -37,7 +39,7 @@ enum ShareGroupPage {
                 ("Delayed", count(report.sum(\.delayed), report: report)), ("Dead letters", deadLetters),
                 ("Members", "\(report.group.members.count)"), ("State", "\(GroupList.state(report.group.state))"),
                 ("Type", "\(GroupList.kind("share"))"),
-            ]))
+            ] + amqpConsumers))
             <h2>Partitions</h2>\(partitions(report, query: request.query).html)
             <h2>Members</h2>\(members(report.group, query: request.query).html)
             \(Layout.commands(["martlet", "group", "describe", name], ["martlet", "group", "explain", name]))
@@ -96,7 +98,7 @@ enum ShareGroupPage {
             return Layout.note(.good, content: "<strong>Up to date.</strong> All records have been processed.")
         }
         let count = DisplayFormat.waiting(report.lag)
-        guard !report.group.members.isEmpty else {
+        guard !report.group.lacksConsumers else {
             return Layout.note(
                 .bad,
                 content: """
@@ -127,12 +129,15 @@ enum ShareGroupPage {
     }
 
     private static func reason(_ records: ShareRecords) -> Html {
-        guard let oldest = records.oldest else { return records.undelivered == 0 ? "none" : "waiting for a consumer" }
+        guard let oldest = records.oldest else {
+            return records.unfinishedCount == 0 ? "none" : "waiting for a consumer"
+        }
         let time = TimeExpression.text(oldest.remaining)
         let record: Html =
             "<a href=\"\(RecordPage.url(records.partition, offset: oldest.offset))\">\(oldest.offset.rawValue)</a>"
         let deliveries = DisplayFormat.count(oldest.deliveryCount, singular: "delivery", plural: "deliveries")
         switch oldest.state {
+        case _ where oldest.isHeldByAmqp: return "\(record): unacked by an AMQP client (\(deliveries))"
         case "acquired":
             return "\(record): acquired by \(oldest.member), lock expires in \(time) (\(deliveries))"
         case "archiving": return "\(record): being dead-lettered (\(deliveries))"
@@ -182,7 +187,7 @@ enum ShareGroupPage {
 
     private static func members(_ group: DescribedGroup, query: Query) -> Table {
         var table = Table("Members", columns: [.text("Client"), .text("Address"), .number("Partitions"), .text("ID")])
-        table.emptyMessage = "The group has no members."
+        table.emptyMessage = group.queue == nil ? "The group has no members." : "The queue has no Kafka consumers."
         table.fill(group.members, query: query, page: "members") { member in
             [
                 "\(member.clientId)", "\(member.address)", "\(member.assigned.count)",

@@ -25,6 +25,7 @@ enum QueuePage {
             \(Layout.definitionList(placement(queue)))
             <h2>Consumers</h2>\(consumers(queue, query: request.query))
             <h2>Bindings</h2>\(try BindingForms.table(.incoming, of: resource, request: request))
+            \(effectiveSettings(queue, userSession: request.userSession))
             <h2>Arguments</h2>\(queue["arguments"].table("Arguments", empty: "The queue was declared without arguments."))
             <h2>Policy</h2>\(policy(queue))
             \(Layout.commands(resource.command("describe")))
@@ -73,6 +74,21 @@ enum QueuePage {
         guard others > 0 else { return table.html }
         let group: Html = "<a href=\"share-group?name=\(query: queue["topic"].text)\">the queue’s share group</a>"
         return "\(table.html)<p>\(DisplayFormat.count(others, singular: "more consumer")): see \(group).</p>"
+    }
+
+    private static func effectiveSettings(_ queue: ApiObject, userSession: UserSession) -> Html {
+        let group = queue["topic"].text
+        var limits: [String: String]?
+        if userSession.hasKafkaAccess, !group.isEmpty {
+            limits = try? userSession.perform {
+                $0.configs([.group(group)], key: EffectiveQueueSetting.shareLimitKey, completion: $1)
+            }
+        }
+        guard let settings = EffectiveQueueSetting.all(of: queue.value, shareLimit: limits?[group]), !settings.isEmpty
+        else { return .none }
+        var table = Table("Effective settings", columns: [.text("Setting"), .text("Value"), .text("Source")])
+        table.rows = settings.map { ["\($0.name)", "<span class=\"name\">\($0.value)</span>", "\($0.source)"] }
+        return "<h2>Effective settings</h2>\(table.html)"
     }
 
     private static func policy(_ queue: ApiObject) -> Html {

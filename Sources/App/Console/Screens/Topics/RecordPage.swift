@@ -52,7 +52,8 @@ enum RecordPage {
             <h2>Key</h2>\(RecordText.block(original?.key ?? record.key))
             <h2>Value</h2>\(RecordText.block(original?.value ?? record.value))
             <p><a class="button quiet" href="?\(request.query.with(("file", "1")).text)">Download value</a></p>
-            <h2>Headers</h2>\(headers(record).html)
+            <h2>Headers</h2>\(table("Headers", of: AmqpEnvelope.expanding(record.headers)))
+            \(amqpProperties(record))
             \(Layout.commands(["martlet", "consume", topic.name, "-p", "\(number)", "--offset", "\(offset)", "-n", "1", "-o", "json"]))
             """
         return .page(Page(title: "Record \(offset) of \(partition)", section: .topics, body: body))
@@ -74,13 +75,17 @@ enum RecordPage {
             "<span>\(link(older, "Older"))\(link(try userSession.firstRecord(of: partition, from: offset + 1), "Newer"))</span>"
     }
 
-    private static func headers(_ record: Record) -> Table {
-        var table = Table("Headers", columns: [.text("Name"), .text("Value")])
+    private static func table(_ caption: String, of headers: [RecordHeader]) -> Html {
+        var table = Table(caption, columns: [.text("Name"), .text("Value")])
         table.emptyMessage = "This record has no headers."
-        table.rows = record.headers.map {
-            ["\($0.key)", RecordText.preview($0.value, totalBytes: $0.value?.count ?? 0)]
-        }
-        return table
+        table.rows = headers.map { ["\($0.key)", RecordText.preview($0.value, totalBytes: $0.value?.count ?? 0)] }
+        return table.html
+    }
+
+    private static func amqpProperties(_ record: Record) -> Html {
+        guard let envelope = AmqpEnvelope(headers: record.headers) else { return .none }
+        let exchange = RecordHeader(key: "exchange", value: ByteSlice(envelope.exchange.utf8))
+        return "<h2>AMQP properties</h2>\(table("AMQP properties", of: [exchange] + envelope.basicProperties))"
     }
 
     // MARK: Dead letters

@@ -81,7 +81,8 @@ enum TopicDetails {
 
     static func groups(_ request: PageRequest) throws -> PageResponse {
         let topic = try request.userSession.topic(request.query["name"])
-        let all: [ListedGroup] = try request.userSession.perform { $0.listGroups(completion: $1) }
+        let listed: [ListedGroup] = try request.userSession.perform { $0.listGroups(completion: $1) }
+        let all = request.userSession.addingQueues(to: listed, among: [topic.name])
         let consumerGroups = all.filter { $0.type != "share" && !$0.isRedriveGroup }
         let reports = try BrokerReports(request.userSession)
         let (lags, queriedCount) =
