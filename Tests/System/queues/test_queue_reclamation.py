@@ -8,7 +8,7 @@ from amqp_cluster_fixtures import AmqpCluster
 from amqp_fixtures import connect, drain, make_amqp  # noqa: F401
 from confluent_kafka import Producer
 from harness import BINARY, until
-from queues_fixtures import kcat, take
+from queues_fixtures import counts, kcat, take
 from share_groups import NO_TIMEOUTS, SETTINGS, martlet, share_consumer
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
@@ -135,6 +135,7 @@ def test_share_consumer_skips_reclaimed_records_after_an_offset_reset(node, mode
     if mode == "ordered":
         martlet(node, "group", "set", TOPIC, "martlet.share.key.order.enable=true")
     martlet(node, "group", "reset", TOPIC, TOPIC, "--to-earliest", "--execute")
+    until(lambda: counts(node)[0] == 2)
     consumer = share_consumer(node.address, TOPIC, TOPIC)
     assert take(consumer, 2) == [OLD, NEW]
     consumer.close()

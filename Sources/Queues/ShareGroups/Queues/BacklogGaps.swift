@@ -40,7 +40,8 @@ final class BacklogGaps {
         self.scansInheritedRecords = scansInheritedRecords
         budget = partition.context.node.memory
         isReadCommitted = partition.group.settings.isReadCommitted
-        inheritedEnd = scansInheritedRecords ? partition.replica.log.endOffset : .zero
+        inheritedEnd =
+            scansInheritedRecords ? partition.replica.log.endOffset : partition.replica.log.reclaimedEndEstimate
     }
 
     deinit { budget.release(ranges.count * BacklogGaps.bytesPerRange, for: .priorityIndexes) }
@@ -144,6 +145,16 @@ final class BacklogGaps {
             }
         }
         scannedEnd = scan.end
+    }
+}
+
+extension PartitionLog {
+    /// The end of the last sealed segment that is small enough to have been emptied by reclamation. An offset reset puts
+    /// such offsets back into the backlog.
+    fileprivate var reclaimedEndEstimate: Offset {
+        let segments = view.segments
+        let limit = configuration.segmentBytes / 8
+        return segments.dropLast().lastIndex { $0.sealedSize < limit }.map { segments[$0 + 1].base } ?? .zero
     }
 }
 

@@ -20,10 +20,8 @@ struct FinishedRanges {
         var ranges: [Range<Offset>] = []
         for segment in segments.prefix(while: { $0.base < limit })
         where segment.base >= ranges.last?.upperBound ?? .zero {
-            guard let run = window.runs.run(from: segment.base.rawValue), run.first <= segment.base.rawValue,
-                run.status.state.isFinal, run.status.storage == .stored
-            else { continue }
-            ranges.append(Offset(run.first)..<min(Offset(run.last + 1), limit))
+            guard let range = window.finishedRange(around: segment.base.rawValue) else { continue }
+            ranges.append(Offset(range.lowerBound)..<min(Offset(range.upperBound), limit))
         }
         if !ranges.isEmpty, ranges != samples.last?.ranges ?? reclaimable { samples.append((ranges, now)) }
     }
@@ -32,5 +30,23 @@ struct FinishedRanges {
     mutating func advance(to time: Instant, deletableEnd: Offset) {
         while let sample = samples.first, sample.time <= time { reclaimable = samples.removeFirst().ranges }
         reclaimable.removeAll { $0.upperBound <= deletableEnd }
+    }
+}
+
+extension SharePartition {
+    /// Returns the longest range of the window that contains `offset` and is stored as complete. It consists of several
+    /// runs if it crosses a page boundary.
+    fileprivate func finishedRange(around offset: Int64) -> Range<Int64>? {
+        guard var range = finishedRun(at: offset) else { return nil }
+        while let previous = finishedRun(at: range.lowerBound - 1) { range = previous.lowerBound..<range.upperBound }
+        while let next = finishedRun(at: range.upperBound) { range = range.lowerBound..<next.upperBound }
+        return range
+    }
+
+    private func finishedRun(at offset: Int64) -> Range<Int64>? {
+        guard let run = runs.run(from: offset), run.first <= offset, run.status.state.isFinal,
+            run.status.storage == .stored
+        else { return nil }
+        return run.first..<run.last + 1
     }
 }

@@ -41,6 +41,7 @@ final class QueueRetention {
 
     private var queue: QueueConfiguration { partition.queue }
     private var log: PartitionLog { partition.replica.log }
+    private var hasByteLimit: Bool { queue.maxBytes ?? partition.policy?.publishLimits?.bytes ?? .max < .max }
     private var now: Instant { partition.loop.now }
 
     /// Makes the next `update` measure and report again, because the queue's settings may have changed.
@@ -52,7 +53,7 @@ final class QueueRetention {
     /// Call after the share partition or the log has changed.
     func update() {
         if !queue.rejectsOnOverflow, let maximum = queue.maxRecords { partition.dropOldest(keeping: maximum) }
-        if queue.maxBytes ?? partition.policy?.publishLimits?.bytes ?? .max < .max { measure() }
+        if hasByteLimit { measure() }
         if queue.isQueue { recordCompletion() }
         progress.virtualBacklogStart = Offset(partition.window.backlogStart + partition.gapCount)
         report()
@@ -126,8 +127,8 @@ final class QueueRetention {
     private var markInterval: Duration { max(queue.processedRetention / 8, .milliseconds(500)) }
 
     private func sampleFinishedRanges() {
-        // The length limits are measured on the log from the virtual backlog start on, so that part must stay intact.
-        let limit = queue.hasLimit ? partition.window.backlogStart : partition.window.endOffset
+        // A byte limit is measured on the log from the virtual backlog start on, so that part must stay intact.
+        let limit = hasByteLimit ? partition.window.backlogStart : partition.window.endOffset
         finishedRanges.sample(partition.window, segments: log.view.segments, below: Offset(limit), at: now)
         scheduleTimer()
     }
