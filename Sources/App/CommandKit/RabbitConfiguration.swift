@@ -115,7 +115,7 @@ struct RabbitConfiguration {
     // MARK: Translation
 
     private mutating func translate(_ entry: Entry) throws {
-        func set(_ key: String, _ convert: (String) -> String = \.self) throws {
+        func set(_ key: String, _ convert: (String) -> String = { $0 }) throws {
             let value = convert(try expandedValue(of: entry))
             values.append(ConfiguredValue(key: key, value: value, origin: .defaultValue, source: entry.source))
         }
