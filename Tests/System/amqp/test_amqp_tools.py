@@ -5,6 +5,7 @@ import decimal
 import json
 import re
 
+import pika
 import pytest
 from access_fixtures import AuthBroker, run
 from admin_listener import SETTING
@@ -22,8 +23,8 @@ def broker(make_amqp):
     return make_amqp(SETTING)
 
 
-def confirming(broker):
-    channel = connect(broker).channel()
+def confirming(broker, **parameters):
+    channel = connect(broker, **parameters).channel()
     channel.confirm_delivery()
     return channel
 
@@ -141,7 +142,8 @@ def test_requeued_quorum_messages_count_as_ready(broker):
 
 def test_user_without_cluster_acls_sees_only_their_queue_and_cannot_purge_unacked_messages(tmp_path):
     port = free_port()
-    broker = AuthBroker(tmp_path / "data", f"martlet.amqp.listeners=AMQP://127.0.0.1:{port}").start()
+    broker = AuthBroker(tmp_path / "data", f"martlet.amqp.listeners=AMQP://127.0.0.1:{port}",
+                        "martlet.amqp.default.user=ops", "martlet.amqp.default.password=ops").start()
     broker.amqp_port = port
 
     def alice(*args, code=0):
@@ -150,7 +152,7 @@ def test_user_without_cluster_acls_sees_only_their_queue_and_cannot_purge_unacke
         until(lambda: f"amqp://127.0.0.1:{port}" in broker.log.read_text(), 30)
         for resource in [("--topic", "queue.jobs"), ("--group", "queue.jobs"), ("--topic", "queue.other")]:
             broker.admin("acl", "add", "--allow", "alice", "--operation", "all", *resource)
-        channel = confirming(broker)
+        channel = confirming(broker, credentials=pika.PlainCredentials("ops", "ops"))
         for name in ("jobs", "other"):
             publish(channel, declare(channel, name), "a", "b")
             channel.basic_get(name)
