@@ -98,6 +98,10 @@ extension AmqpEngine {
             "id": .text("\(queue.id)"), "consumers": .long(length.consumers), "message_stats": .table(stats),
             "active": leaders.activeConsumer(of: queue).map { .text($0) } ?? .void,
         ]
+        let capacity = FieldValue.double(leaders.consumerCapacity(of: queue) ?? 0)
+        table["consumer_capacity"] = capacity
+        table["consumer_utilisation"] = capacity
+        table["head_message_timestamp"] = leaders.headTimestamp(of: queue).map(FieldValue.long) ?? .void
         if traffic.lastUse != .distantFuture {
             let idle = now - traffic.lastUse
             if idle > .seconds(5) {

@@ -86,7 +86,7 @@ extension ApiCall {
                 return
             }
             respond(
-                object(queue, statistics: statistics),
+                object(queue, statistics: statistics) + ["effective_settings": .table(queue.settings.report)],
                 consumerCount: statistics?.count("consumers") ?? 0, like: ["queue": id])
         }
     }
