@@ -42,7 +42,9 @@ extension Broker {
         }
         let networks = try ListenerNetworks(environment, node: configuration, logger: logger)
         let configuredBytes = configuration[BrokerKeys.memoryBudgetBytes]
-        let memory = MemoryBudget(limit: configuredBytes > 0 ? configuredBytes : environment.memoryBytes / 8 * 3)
+        // Temporary queues may use a third of the budget, so raising their limit raises the default.
+        let third = max(environment.memoryBytes / 8, min(configuration[BrokerKeys.amqpQueuesMaxBytes], .max / 4))
+        let memory = MemoryBudget(limit: configuredBytes > 0 ? configuredBytes : 3 * third)
         let opened = try OpenedDirectories(
             environment, node: configuration, memory: memory, logger: logger, progress: progress)
         let auditFile = AuditFile(environment, configuration: configuration, logger: logger)

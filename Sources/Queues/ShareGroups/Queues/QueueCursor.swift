@@ -60,8 +60,7 @@ package final class QueueCursor {
 
     /// The end offset of the deliverable records.
     package var end: Int64 { partition.readableEnd.rawValue }
-    /// The number of waiting records, including any in retry backoff.
-    package var readyCount: Int { partition.waitingCount }
+    package var readyCount: Int { partition.readyCount }
     package var firstReady: Int64? {
         let first = partition.window.firstReady
         return first < end ? first : nil
@@ -165,6 +164,11 @@ package final class QueueCursor {
     }
 }
 
+extension SharePartitionLeader {
+    /// The number of waiting records that are not in retry backoff.
+    fileprivate var readyCount: Int { max(0, waitingCount - window.counts.delayed) }
+}
+
 extension LocalShareGroups {
     /// Counts the ready messages, acquired (`held`) messages and share consumers of a queue that this node leads.
     /// Starts loading its state if necessary; until that completes, all records count as ready.
@@ -177,7 +181,7 @@ extension LocalShareGroups {
             return (Int(max(0, replica.highWatermark - replica.log.startOffset)), 0, members)
         }
         return (
-            partition.waitingCount,
+            partition.readyCount,
             partition.window.counts.acquired, members
         )
     }

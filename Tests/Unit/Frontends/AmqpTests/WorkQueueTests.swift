@@ -146,8 +146,9 @@ private func number(_ value: Int64) -> FieldValue { .integer(value, typeCode: UI
             "x-max-length": number(8),
             "x-message-ttl": number(3000), "x-dead-letter-exchange": text("dlx"),
         ])
-        for step in UInt64(0)..<300 {
-            let random = Int(stableHash([1], seed: seed << 32 | step) >> 8)
+        var generator = SeededRandom(seed: seed)
+        for _ in 0..<300 {
+            let random = Int.random(in: 0..<1000, using: &generator)
             let node = Int32(random / 10 % 2 + 1)
             switch random % 10 {
             case 0, 1: queue.publish(count: 2)
