@@ -7,9 +7,10 @@ import pytest
 from amqp_cluster_fixtures import AmqpCluster, stop
 from amqp_fixtures import connect, declare, make_amqp, publish  # noqa: F401
 from confluent_kafka import Consumer, TopicPartition
-from harness import FULL, martlet, until
+from harness import FULL, until
 from memory_cgroup import LimitedBroker, memory_cgroup
 from pika.exceptions import ChannelClosedByBroker, NackError
+from share_groups import martlet
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
@@ -60,7 +61,7 @@ def test_raised_limit_covers_temporary_queues_and_dead_letter_topics_but_not_exp
     publish(channel, declare(channel, "temporary", temporary=True), body)
     channel.basic_ack(receive(channel, "temporary", body))
 
-    martlet(amqp, "queue", "create", "jobs")
+    martlet(amqp, "queue", "create", "jobs", "--dead-letters")
     publish(channel, "jobs", body)
     channel.basic_reject(receive(channel, "jobs", body), requeue=False)
     consumer = Consumer({"bootstrap.servers": amqp.address, "group.id": "reader", "receive.message.max.bytes": 2 * SIZE})

@@ -62,7 +62,8 @@ class RawClient:
         return self.read().method
 
     def publish(self, body, part):
-        frames = [pika.frame.Method(1, spec.Basic.Publish(routing_key="q")), pika.frame.Header(1, len(body), spec.BasicProperties())]
+        frames = [pika.frame.Method(1, spec.Basic.Publish(routing_key="q")),
+                  pika.frame.Header(1, len(body), spec.BasicProperties())]
         frames += [pika.frame.Body(1, body[start:start + part]) for start in range(0, len(body), part)]
         self.send(b"".join(frame.marshal() for frame in frames))
 
