@@ -94,6 +94,21 @@ def test_delayed_messages_are_routed_once_and_in_order_with_a_tiny_budget(make_a
         assert drain(channel, queue) == [str(number) for number in range(index, 600, 20)]
 
 
+def test_delayed_messages_wait_for_temporary_queues_that_are_out_of_memory(make_amqp):
+    node = make_amqp("martlet.amqp.queues.max.bytes=1048576")
+    channel = connect(node).channel()
+    delayed_exchange(channel, "later")
+    queues = [declare(channel, temporary=True) for _ in range(12)]
+    for queue in queues:
+        channel.queue_bind(queue, "later")
+    publish_delayed(channel, "later", bytes(2 << 20))
+    until(lambda: "rejected AMQP messages" in node.log.read_text())
+    got = []
+    until(lambda: got.extend(queue for queue in queues for _ in drain(channel, queue)) or len(got) >= 12)
+    until(lambda: waiting(node) == [])
+    assert sorted(got) == sorted(queues) and not any(count(channel, queue) for queue in queues)
+
+
 @pytest.mark.parametrize("codec", ["none", "zstd"])
 def test_delayed_messages_count_as_delayed_and_are_purged(make_amqp, codec):
     node = make_amqp(*SETTINGS)

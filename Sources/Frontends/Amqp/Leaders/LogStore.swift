@@ -81,6 +81,7 @@ final class LogStore: QueueStore {
     var hasEnded: Bool { log.hasEnded || cursor?.hasEnded ?? false }
     func mayDeliver() -> Bool { cursor?.confirmLeadership() ?? true }
     var readyCount: Int { cursor?.readyCount ?? 0 }
+    func hasMoreReady(than limit: Int) -> Bool { cursor?.hasMoreReady(than: limit) ?? false }
     var maxAcquired: Int { cursor?.maxAcquired ?? .max }
     var end: Int64 { cursor?.end ?? log.start }
 

@@ -2,7 +2,8 @@
 // messages in bounded steps, and then keeps only as many copies in flight as the delay log has reserved memory for.
 //
 // Unroutable messages and those of a deleted exchange are dropped. Temporary queues cannot deduplicate, so they get
-// their copies only after all other queues have stored theirs. Their rejections are ignored.
+// their copies only after all other queues have stored theirs. A temporary queue that is out of memory is
+// retried, but one at its length limit loses the message.
 //
 // Owner: the queue loop.
 
@@ -18,11 +19,17 @@ final class DelayedFanout {
     /// Shared by the attempts of one release, so that a retry skips the queues that have their copy.
     final class Progress {
         fileprivate var servedQueues: Set<Uuid> = []
+        /// The indices of the messages that served temporary queues had no memory for.
+        fileprivate var rejectedMessages: [Uuid: Set<Int>] = [:]
         /// Publishes to temporary queues that have not completed.
         fileprivate var pendingPublishes = 0
         var lastUsed: Instant
 
         init(at now: Instant) { lastUsed = now }
+
+        fileprivate func needsMessage(_ index: Int, queue id: Uuid) -> Bool {
+            !servedQueues.contains(id) || rejectedMessages[id]?.contains(index) ?? false
+        }
     }
 
     /// The messages for one queue. A bitmap keeps a wide fanout of many messages small.
@@ -38,11 +45,11 @@ final class DelayedFanout {
             self.byteCount += byteCount
         }
 
-        func select(from messages: [Message]) -> [Message] {
-            var selected: [Message] = []
+        var indices: [Int] {
+            var selected: [Int] = []
             for (word, var bits) in bitmap.enumerated() {
                 while bits != 0 {
-                    selected.append(messages[word * 64 + bits.trailingZeroBitCount])
+                    selected.append(word * 64 + bits.trailingZeroBitCount)
                     bits &= bits - 1
                 }
             }
@@ -72,6 +79,8 @@ final class DelayedFanout {
     private var temporaryQueues: Deque<Uuid> = []
     private var inFlight = (count: 0, bytes: 0)
     private var hasFailed = false
+    /// If set, publishes of an earlier attempt may yet be rejected, so this attempt cannot complete the release.
+    private let overlapsEarlierAttempt: Bool
     private var areDurableQueuesServed = false
     private var isStepScheduled = false
 
@@ -87,6 +96,7 @@ final class DelayedFanout {
         maxInFlightBytes = ReleaseMemory(byteCount: header.byteCount, recordCount: Int(header.recordCount)).copyBytes
         reader = try? RecordReader(batch, maxDecompressedBytes: .max)
         hasFailed = reader == nil
+        overlapsEarlierAttempt = progress.pendingPublishes > 0
     }
 
     func scheduleStep() {
@@ -119,7 +129,7 @@ final class DelayedFanout {
             let message = Message.of(record, in: "")
             let queues = queues(
                 for: message, routingHeader: record.header(DelayedMessages.headerName) ?? .empty, steps: &work)
-            for queue in queues where !progress.servedQueues.contains(queue.id) {
+            for queue in queues where progress.needsMessage(messages.count, queue: queue.id) {
                 copies[queue.id, default: enqueueCopy(for: queue)].add(messages.count, byteCount: message.memoryBytes)
             }
             messages.append(message)
@@ -154,7 +164,7 @@ final class DelayedFanout {
         }
         for copy in takeCopies(from: &temporaryQueues) { publish(copy) }
         guard temporaryQueues.isEmpty, inFlight.count == 0 else { return }
-        finish(hasFailed || progress.pendingPublishes > 0 ? .refused : .done)
+        finish(hasFailed || overlapsEarlierAttempt || progress.pendingPublishes > 0 ? .refused : .done)
     }
 
     /// Returns the next copies that fit, and counts them as in flight.
@@ -182,8 +192,8 @@ final class DelayedFanout {
         builder.producerEpoch = 0
         builder.baseSequence = header.baseSequence
         let headers = Message.headers(for: copy.queue)
-        for message in copy.select(from: messages) {
-            message.append(to: &builder, at: header.baseTimestamp, adding: headers)
+        for index in copy.indices {
+            messages[index].append(to: &builder, at: header.baseTimestamp, adding: headers)
         }
         engine.delays.release(
             builder.finishUncompressed(), to: DelayTarget(copy.queue.id, partition: 0), metadataOffset: .zero
@@ -194,22 +204,28 @@ final class DelayedFanout {
     }
 
     private func publish(_ copy: Copy) {
-        // The messages outlive this attempt if the queue is stuck, so they need space as ordinary publishes.
-        guard engine.node.memory.allows(copy.byteCount, for: .publishes) else { return complete(copy, isStored: false) }
-        let selected = copy.select(from: messages)
+        let queue = copy.queue
+        guard !engine.queueHandle(of: queue).blocksPublishers else { return complete(copy, isStored: false) }
+        let selected = copy.indices
         let timed = TimedCompletion(
             on: engine.loop, by: engine.loop.now + DelayedFanout.temporaryQueueTimeout, timeoutValue: false
         ) { [self] in
             complete(copy, isStored: $0)
         }
         var remaining = selected.count
-        progress.servedQueues.insert(copy.queue.id)
+        var isStored = true
+        progress.servedQueues.insert(queue.id)
+        progress.rejectedMessages[queue.id]?.subtract(selected)
         progress.pendingPublishes += remaining
-        for message in selected {
-            engine.publish(message, to: [copy.queue]) { [progress] _ in
+        for index in selected {
+            engine.publish(messages[index], to: [queue]) { [progress] outcome in
+                if outcome == .rejected, !queue.settings.rejectsWhenFull {
+                    progress.rejectedMessages[queue.id, default: []].insert(index)
+                    isStored = false
+                }
                 progress.pendingPublishes -= 1
                 remaining -= 1
-                if remaining == 0 { timed.finish(true) }
+                if remaining == 0 { timed.finish(isStored) }
             }
         }
     }

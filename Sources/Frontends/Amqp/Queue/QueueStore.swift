@@ -26,6 +26,8 @@ package protocol QueueStore: AnyObject {
     /// The limit that keeps the store from accepting or ordering messages.
     var reachedLimit: QueueLimit? { get }
     var readyCount: Int { get }
+    /// Whether more than `limit` messages are certainly ready. `readyCount` can briefly include empty offsets.
+    func hasMoreReady(than limit: Int) -> Bool
     /// Total body bytes of the ready messages, or nil while unknown. A result up to `threshold` may be too high.
     func readyByteCount(exactAbove threshold: Int) -> Int?
     /// The limit on acquired messages across all consumers.
@@ -67,6 +69,7 @@ package protocol QueueStore: AnyObject {
 extension QueueStore {
     package func open() -> Bool { true }
     package func mayDeliver() -> Bool { true }
+    package func hasMoreReady(than limit: Int) -> Bool { readyCount > limit }
     package var maxAcquired: Int { .max }
     package func acquireDiscarded(max count: Int) -> (ids: [Int64], reason: DeadLetter.Reason)? { nil }
     package func finishIteration() {}

@@ -160,7 +160,7 @@ extension WorkQueue {
     /// Whether drop-head must discard the next message, regardless of its priority.
     private var exceedsLengthLimit: Bool {
         settings.overflow == .dropHead
-            && (readyCount > settings.maxLength
+            && (settings.maxLength < .max && store.hasMoreReady(than: settings.maxLength - requeuedAtBack.count)
                 || settings.maxBytes < .max
                     && store.readyByteCount(exactAbove: settings.maxBytes) ?? 0 > settings.maxBytes)
     }

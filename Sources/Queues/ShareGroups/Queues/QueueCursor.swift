@@ -61,6 +61,7 @@ package final class QueueCursor {
     /// The end offset of the deliverable records.
     package var end: Int64 { partition.readableEnd.rawValue }
     package var readyCount: Int { partition.readyCount }
+    package func hasMoreReady(than limit: Int) -> Bool { partition.excess(over: limit) > 0 }
     package var firstReady: Int64? {
         let first = partition.window.firstReady
         return first < end ? first : nil
