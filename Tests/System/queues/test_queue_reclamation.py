@@ -113,7 +113,7 @@ def test_records_stay_during_the_keep_and_deduplication_windows(node, window):
     martlet(node, "topic", "set", "queue.clock", "martlet.queue.keep.ms=2000", "-y")
     channel.basic_publish("", "clock", "tick")
     until(lambda: drain(channel, "clock"))
-    until(lambda: not martlet(node, "consume", "queue.clock", "--offset", "start", "-e").stdout)
+    until(lambda: not martlet(node, "consume", "queue.clock", "--offset", "start", "-e", check=False).stdout)
     assert len(stored(node)) == 6
     configure(node, f"{window}=0")
     wait_for_size(node)

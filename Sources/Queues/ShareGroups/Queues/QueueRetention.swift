@@ -98,7 +98,10 @@ final class QueueRetention {
 
     private func measure() {
         let first = Offset(partition.window.backlogStart)
-        let backlog = first..<(queue.rejectsOnOverflow ? first : max(first, partition.readableEnd))
+        let end = max(first, partition.readableEnd)
+        // Rejection needs only the first record's position. Measure again when that record arrives, because the position
+        // of an empty backlog is in a finished segment, which may be reclaimed.
+        let backlog = first..<(queue.rejectsOnOverflow ? min(first + 1, end) : end)
         guard !isMeasuring, backlog != measured else { return }
         measured = backlog
         let measurement = Measurement(
