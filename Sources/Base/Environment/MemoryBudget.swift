@@ -100,7 +100,11 @@ package final class MemoryBudget: Sendable {
         let used = usage.byUse[use.rawValue]
         if used + bytes <= limit / 64 { return true }
         if used == 0, use == .appends || use == .reads { return true }
-        if use.isHeldIndefinitely, usage.heldIndefinitely >= limit / 4 * 3 { return false }
-        return usage.total < limit && used < limit(of: use)
+        let maxHeld = limit / 4 * 3
+        if use.isHeldIndefinitely, usage.heldIndefinitely >= maxHeld { return false }
+        var total = usage.total - max(0, usage.heldIndefinitely - maxHeld)
+        // These take over the memory of a read, so they must not wait for it to be released.
+        if use == .deliveries || use == .deadLetters { total -= usage.byUse[Use.reads.rawValue] }
+        return total < limit && used < limit(of: use)
     }
 }

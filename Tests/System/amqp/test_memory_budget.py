@@ -4,6 +4,7 @@ import re
 import pytest
 from amqp_fixtures import connect, consume, count, declare, drain, make_amqp, method, opened, publish, pump  # noqa: F401
 from harness import until
+from metrics_fixtures import read_metrics
 from share_groups import martlet
 
 
@@ -24,9 +25,8 @@ def await_limit(node, queue, limit):
 
 def await_all_released(node):
     def reserved():
-        lines = martlet(node, "cluster", "metrics").stdout.splitlines()
-        return {line.split()[-1] for line in lines if line.startswith("martlet_memory_reserved_bytes")}
-    until(lambda: reserved() == {"0"}, 60)
+        return {value for name, value in read_metrics(node).items() if "memory_reserved_bytes" in name}
+    until(lambda: reserved() == {0}, 60)
     assert "held up" not in health(node)
 
 

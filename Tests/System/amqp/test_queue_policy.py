@@ -53,7 +53,7 @@ class KafkaClient:
         producer = Producer({"bootstrap.servers": self.address, "retries": 0})
         producer.produce("queue.jobs", body, on_delivery=lambda error, _: errors.append(error))
         producer.flush(60)
-        return errors == [None]
+        return errors[0] is None
 
     def receive(self, outcome):
         if self.consumer is None:

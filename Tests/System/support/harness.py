@@ -33,7 +33,7 @@ PORTS = itertools.cycle(worker_ports(
     int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")), int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", 1))))
 
 
-def until(condition, seconds=120, description="it did not come to that"):
+def until(condition, seconds=120, description="the condition was not met"):
     """Polls `condition` and returns its first truthy result."""
     deadline = time.monotonic() + seconds
     while not (found := condition()):

@@ -124,7 +124,7 @@ enum Overview {
             \(Chart.figure("Bytes in", points: ActivityHistory.rates(points, of: \.receivedBytes), text: rate))
             \(Chart.figure("Bytes out", points: ActivityHistory.rates(points, of: \.sentBytes), text: rate))
             \(Chart.figure("Consumer lag", points: ActivityHistory.values(points, of: \.lag)) { DisplayFormat.short($0) })
-            \(Chart.figure("Disk usage", points: ActivityHistory.values(points, of: \.diskBytes)) { "\(DisplayFormat.bytes(Int($0)))\(size)" })
+            \(Chart.figure("Disk", points: ActivityHistory.values(points, of: \.diskBytes)) { "\(DisplayFormat.bytes(Int($0)))\(size)" })
             </div>
             """
     }
