@@ -19,6 +19,11 @@ SETTING = "martlet.amqp.message.max.bytes"
 SIZE = (128 if FULL else 34) << 20
 
 
+@pytest.fixture(autouse=True)
+def raise_client_limit(monkeypatch):
+    monkeypatch.setattr(pika.connection.Parameters, "DEFAULT_MAX_INBOUND_MESSAGE_BODY_SIZE", SIZE, raising=False)
+
+
 @pytest.fixture(scope="module")
 def body():
     return os.urandom(1 << 20) * (SIZE >> 20)

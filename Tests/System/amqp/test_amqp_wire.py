@@ -161,7 +161,7 @@ def test_nested_arguments_are_stored_or_refused_without_a_trace(amqp, kind):
 def test_other_protocols_cannot_cause_an_oversized_content_header(amqp, channel):
     headers = {"a": "x" * 200_000}
     body = {"routing_key": "q", "payload": "http", "payload_encoding": "string", "properties": {"headers": headers}}
-    assert "one frame" in amqp.api("POST", "exchanges/%2f/amq.default/publish", body, expect=400)["reason"]
+    assert "headers" in amqp.api("POST", "exchanges/%2f/amq.default/publish", body, expect=400)["reason"]
     producer = Producer({"bootstrap.servers": amqp.address})
     producer.produce("queue.q", b"kafka", headers=[("amqp", b"\0\1\1q" + b"".join(spec.BasicProperties(headers=headers).encode()))])
     assert producer.flush(60) == 0

@@ -119,7 +119,6 @@ extension AmqpChannel {
         case .tooLarge(let size): throw engine.refuseMessage(ofSize: size)
         case .message(let original, let body):
             guard body.count <= engine.maxMessageBytes else { throw engine.refuseMessage(ofSize: UInt64(body.count)) }
-            guard Message.canBePublished(properties: original.encoded) else { throw Message.propertiesTooLarge }
             var properties = try validatedProperties(original)
             var keys = [publication.key]
             var bccKeys: [ShortString] = []

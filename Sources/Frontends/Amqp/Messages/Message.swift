@@ -30,11 +30,8 @@ package final class Message: Sendable {
     private static let maxKafkaHeaderBytes = 100_000
     /// Headers that the broker adds or rewrites after a message is published.
     private static let brokerHeaderPrefixes = [
-        "x-death", "x-first-death-", "x-last-death-", "x-delivery-count", "x-delay",
+        "x-death", "x-first-death-", "x-last-death-", "x-delay",
     ]
-    static let propertiesTooLarge = AmqpError(
-        .preconditionFailed,
-        explanation: "message properties and headers must fit in one frame of \(Handshake.maxFrameSize) bytes")
 
     /// The exchange that the message was published to.
     let exchange: ShortString
@@ -105,10 +102,10 @@ package final class Message: Sendable {
         }
     }
 
-    /// Whether an AMQP client could have sent these properties in one content header. Kafka producers and the management
-    /// API have no frames to limit them. The broker's own additions are not counted, so that dead-lettering never costs
+    /// Whether an AMQP client could have sent these properties in one content header. Kafka producers have no
+    /// frames to limit them. The broker's own additions are not counted, so that dead-lettering never costs
     /// a message its publisher's headers.
-    static func canBePublished(properties encoded: ByteSlice) -> Bool {
+    private static func canBePublished(properties encoded: ByteSlice) -> Bool {
         let limit = Handshake.maxFrameSize - Frame.contentHeaderPrefixBytes
         guard encoded.count > limit else { return true }
         guard encoded.count <= MessageSizeLimits.envelopeBytes, var published = try? Properties(encoded) else {
