@@ -152,6 +152,7 @@ def test_user_without_cluster_acls_sees_only_their_queue_and_cannot_purge_unacke
         until(lambda: f"amqp://127.0.0.1:{port}" in broker.log.read_text(), 30)
         for resource in [("--topic", "queue.jobs"), ("--group", "queue.jobs"), ("--topic", "queue.other")]:
             broker.admin("acl", "add", "--allow", "alice", "--operation", "all", *resource)
+        broker.admin("amqp", "permissions", "set", "ops", ".*", ".*", ".*")
         channel = confirming(broker, credentials=pika.PlainCredentials("ops", "ops"))
         for name in ("jobs", "other"):
             publish(channel, declare(channel, name), "a", "b")
