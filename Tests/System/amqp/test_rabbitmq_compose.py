@@ -1,5 +1,6 @@
 """The parts of RabbitMQ's image that Compose files rely on: its configuration files, startup definitions and health checks."""
 import json
+import shutil
 import socket
 import subprocess
 
@@ -197,7 +198,8 @@ def test_restart_with_a_full_disk_serves_consumers_and_reports_the_alarm(start, 
     node = start(setting)
     node.api.publish("jobs", "kept")
     node.stop()
-    node = start(setting, "martlet.disk.reserve.bytes=9000000000000000000")
+    # Acknowledgements may use most of the reserve.
+    node = start(setting, f"martlet.disk.reserve.bytes={shutil.disk_usage(tmp_path).free * 3 // 2}")
     for check in ("check_local_alarms", "check_alarms", "node_health_check"):
         result = node.tool(f"rabbitmq-diagnostics {check}")
         assert result.returncode == 69 and "disk alarm on martlet@" in result.stderr
