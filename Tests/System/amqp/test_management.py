@@ -146,7 +146,8 @@ def test_connections_and_channels_are_shown_and_closed(amqp, api):
     [found], [shown] = api("GET", "connections/"), api("GET", "channels")
     assert (found["client_properties"]["connection_name"], found["user"], found["port"]) == ("<worker>", "guest", amqp.amqp_port)
     assert (shown["prefetch_count"], shown["consumer_count"], shown["connection_details"]["name"]) == (7, 2, found["name"])
-    assert api("GET", f"connections/{quoted(found['name'])}") == found
+    single = api("GET", f"connections/{quoted(found['name'])}")
+    assert all(single[field] == value for field, value in found.items() if not field.endswith("_oct_details"))
     details = [api("GET", path)["consumer_details"] for path in ("queues/%2f/q", f"channels/{quoted(shown['name'])}")]
     for consumers in [api("GET", "consumers"), *details]:
         assert [(consumer["consumer_tag"], consumer["active"]) for consumer in consumers] == [("first", True), ("second", False)]

@@ -123,7 +123,7 @@ def test_startup_checks_of_frameworks_and_monitors(api):
 
 
 def test_queue_shows_its_head_message_and_consumer_timeout(api, channel):
-    publish(channel, declare(channel, "q", consumer_timeout=123_000), "a", "b", timestamp=1_700_000_000)
+    publish(channel, declare(channel, "q", consumer_timeout=123_000, max_length=9), "a", "b", timestamp=1_700_000_000)
     channel.basic_qos(prefetch_count=1)
     channel.basic_consume("q", lambda *_: None)
     until(lambda: api("GET", "queues/%2f/q")["message_stats"]["deliver"] == 1)
