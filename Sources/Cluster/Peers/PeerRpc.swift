@@ -11,6 +11,10 @@ package enum PeerRpc {
     /// An encoded `DelayRequest`. The reply is a `DelayReply` code, or nil if the request is malformed.
     case delay(ByteSlice, reply: (Int8?) -> Void)
 
+    /// The time to add to a timeout for sending or storing `bytes`: one second per 8 MiB. Without it, a large message
+    /// could time out on every attempt.
+    package static func transferTime(of bytes: ByteSlice) -> Duration { .seconds(bytes.count / (8 << 20)) }
+
     /// Returns nil for an ordinary share state write.
     package init?(_ request: WriteShareGroupStateRequest, respond: @escaping (WriteShareGroupStateResponse) -> Void) {
         if !request.delays.isEmpty {
@@ -32,7 +36,7 @@ extension BrokerPeers {
     ) {
         var request = WriteShareGroupStateRequest()
         request.mail = payload
-        send(broker, request: request, lane: .queues, timeout: timeout + transferTime(of: payload)) {
+        send(broker, request: request, lane: .queues, timeout: timeout + PeerRpc.transferTime(of: payload)) {
             completion($0?.receipt)
         }
     }
@@ -44,11 +48,8 @@ extension BrokerPeers {
     ) {
         var request = WriteShareGroupStateRequest()
         request.delays = payload
-        send(broker, request: request, lane: lane, timeout: timeout + transferTime(of: payload)) {
+        send(broker, request: request, lane: lane, timeout: timeout + PeerRpc.transferTime(of: payload)) {
             completion($0?.delays)
         }
     }
-
-    /// One second per 8 MiB. Without it, a large message on a slow network would time out on every attempt.
-    private func transferTime(of payload: ByteSlice) -> Duration { .seconds(payload.count / (8 << 20)) }
 }

@@ -27,7 +27,7 @@ package final class LoopDelays {
     package typealias Router = (RecordBatch, Uuid, Offset, @escaping (DelayReply) -> Void) -> Void
 
     /// Bounds how long a target that is waiting for its replicas delays later responses.
-    private static let releaseTimeoutMs: Int32 = 1000
+    private static let releaseTimeout = Duration.seconds(1)
     private static let storeBackoff = Backoff(from: .milliseconds(2), to: .milliseconds(250), growthPercent: 50)
 
     let context: LoopContext
@@ -203,7 +203,8 @@ package final class LoopDelays {
     package func receive(_ request: DelayRequest, within timeout: Duration, completion: @escaping (DelayReply) -> Void)
     {
         guard request.kind != .release else { return append(request, completion: completion) }
-        runOnQueueLoop(within: timeout, else: .unknown, completion: completion) { logs, reply in
+        let transferTime = request.records.map { PeerRpc.transferTime(of: $0.bytes) } ?? .zero
+        runOnQueueLoop(within: timeout + transferTime, else: .unknown, completion: completion) { logs, reply in
             guard request.kind == .store else {
                 return reply(logs[request.target]?.isRetired ?? false ? .done : .retry)
             }
@@ -220,8 +221,10 @@ package final class LoopDelays {
         guard let topic = context.view.topic(request.target.id), let replica = topic.replicas[request.target.partition],
             let batch = request.records
         else { return completion(.retry) }
+        let timeout = LoopDelays.releaseTimeout + PeerRpc.transferTime(of: batch.bytes)
         let operation = AppendOperation(
-            context, for: InternalCaller(context), count: 1, acks: -1, timeoutMs: LoopDelays.releaseTimeoutMs,
+            context, for: InternalCaller(context), count: 1, acks: -1,
+            timeoutMs: Int32(clamping: timeout.wholeMilliseconds),
             allowsZstd: true,
             checkTransaction: { _, _, _, _ in preconditionFailure("delayed records must not be transactional") }
         ) { operation in
