@@ -111,7 +111,7 @@ def test_every_page_opens_and_escapes_user_input(jobs_broker, browser):  # noqa:
 
 def test_publish_get_move_and_purge_messages_by_keyboard(jobs_broker, browser):  # noqa: F811
     browser.open(jobs_broker.console)
-    follow(browser, "queues", "jobs", "Messages", "Get and requeue")
+    follow(browser, "Queues", "jobs", "Messages", "Get and requeue")
     assert all(expected_text in browser.text() for expected_text in ("job 3", "t-17", "text/plain"))
     follow(browser, "Move")
     fill(browser, **{"Destination queue": "parked", "Count": "2"})
