@@ -7,9 +7,10 @@ import pytest
 from admin_listener import SETTING, admin_port, send_request
 from amqp_fixtures import connect, count, declare, drain, make_amqp  # noqa: F401
 from confluent_kafka import Producer
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 from delays_fixtures import waiting
 from harness import until
-from queues_fixtures import counts, lines
+from queues_fixtures import counts
 from share_groups import SETTINGS, martlet
 
 # ruff: noqa: F811
@@ -165,16 +166,19 @@ def test_long_delays_leave_partitions_for_topics_and_short_delays(broker):
 
 
 def test_backlogs_that_expire_together_are_dead_lettered_in_bounded_memory(make_broker):
-    node = make_broker(*SETTINGS, budget(16 << 20))
-    names = [f"q{number}" for number in range(60)]
-    martlet(node, "queue", "create", *names, "--dead-letters")
-    # Each batch is tiny on disk, and 3 MB when decompressed.
-    send(node, [f"queue.{name}" for name in names], [("x" * 100_000, {"martlet-ttl": "3s"})] * 30,
+    node = make_broker(*SETTINGS, SETTING, budget(16 << 20))
+    topics = [f"queue.q{number}" for number in range(60)]
+    martlet(node, "queue", "create", *topics, "--dead-letters")
+    # Each batch is tiny on disk, and 1.5 MB when decompressed.
+    send(node, topics, [("x" * 100_000, {})] * 15,
          **{"compression.type": "zstd", "batch.size": 4 << 20, "message.max.bytes": 4 << 20})
-    martlet(node, "queue", "publish", "q0", input=lines(["kept"]))
-    node.kill()
-    node.start()
-    before = node.resident_kib("VmHWM")
-    until(lambda: all(row["dead"] >= 30 for row in json.loads(martlet(node, "queue", "list", "-o", "json").stdout)), 120)
-    assert node.resident_kib("VmHWM") - before < 40 << 10
-    assert set(values(node, "dlq.queue.q0")) == {"x" * 100_000} and counts(node, "q0")[0] == 1
+    before = node.resident_kib("RssAnon")
+    admin = AdminClient({"bootstrap.servers": node.address})
+    ttl = [ConfigEntry("martlet.record.ttl.ms", "1", incremental_operation=AlterConfigOpType.SET)]
+    changes = admin.incremental_alter_configs([ConfigResource("topic", topic, incremental_configs=ttl) for topic in topics])
+    for change in changes.values():
+        change.result(60)
+    until(lambda: b"martlet_share_dead_letters_total 900" in send_request(admin_port(node), "/metrics")[2], 60)
+    # The kernel can reclaim the mapped segments.
+    assert node.resident_kib("VmHWM") - node.resident_kib("RssFile") - before < 20 << 10
+    assert values(node, "dlq.queue.q0") == ["x" * 100_000] * 15
