@@ -125,7 +125,8 @@ enum GroupReset {
         if !shouldExecute, !arguments.has("--export"), changesByGroup.contains(where: { !$0.moves.isEmpty }) {
             session.printDiagnostic("nothing was changed; --execute applies the changes")
         } else if shouldExecute, !json {
-            session.printDiagnostic("changed \(changesByGroup.reduce(0) { $0 + $1.moves.count }) offsets")
+            session.printDiagnostic(
+                "committed \(counted(changesByGroup.reduce(0) { $0 + $1.moves.count }, singular: "offset"))")
         }
         return code
     }

@@ -67,7 +67,7 @@ final class ClassicMembership: Membership {
         }
     }
 
-    func start() { join(reason: "joins") }
+    func start() { join(reason: "the consumer is joining") }
 
     // MARK: Joining
 
@@ -216,7 +216,7 @@ final class ClassicMembership: Membership {
         switch code {
         case .memberIdRequired:
             identity.memberId = memberId ?? ""
-            sendJoin("joins")
+            sendJoin("the consumer is joining")
         case .rebalanceInProgress:
             // Delay the rejoin until revocation completes. JoinGroup would omit the partitions being revoked, and the
             // leader would reassign them too early.
