@@ -219,10 +219,10 @@ class Case(NamedTuple):
 
 
 CASES = [
-    Case("unacked messages", unacked, [scaled(100_000), scaled(1_000_000)], "message"),
+    Case("unacked messages", unacked, [scaled(50_000), scaled(500_000)], "message"),
     Case("wildcard bindings", bindings, [10, scaled(10_000), scaled(100_000)], "binding"),
     Case("fanout queues (CPU per copy)", fanout, [scaled(100), scaled(1000)], "queue"),
-    Case("priority backlog", priority_backlog, [scaled(100_000), scaled(1_000_000)], "message"),
+    Case("priority backlog", priority_backlog, [scaled(50_000), scaled(500_000)], "message"),
 ]
 
 

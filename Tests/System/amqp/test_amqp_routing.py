@@ -6,14 +6,14 @@ import pika
 import pytest
 from amqp_fixtures import connect, drain, make_amqp  # noqa: F401
 from harness import free_port, until
-from management import Api
+from management import Api, request
 
 
 @pytest.fixture
 def node(make_amqp):
     port = free_port()
     broker = make_amqp(f"martlet.management.listener=http://127.0.0.1:{port}")
-    until(lambda: f"http://127.0.0.1:{port}" in broker.log.read_text(), 30)
+    until(lambda: request(port, "GET", "whoami")[0] == 200)
     broker.api = Api(port)
     return broker
 

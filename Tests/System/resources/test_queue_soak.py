@@ -12,6 +12,7 @@ import queue_loads
 from admin_listener import send_request
 from bulk_amqp import BulkClient
 from harness import FULL, free_port, until
+from management import request
 from memory_cgroup import LimitedBroker, memory_cgroup
 
 pytestmark = pytest.mark.production_build
@@ -67,7 +68,7 @@ class Soak:
         def is_serving():
             self.check()
             with contextlib.suppress(*CONNECTION_ERRORS), BulkClient(self.broker):
-                return send_request(self.broker.management_port, "/api/overview")
+                return request(self.broker.management_port, "GET", "whoami")[0] == 200
 
         self.broker.launch()
         until(is_serving, description="the node did not start")
