@@ -79,8 +79,8 @@ package final class LoopDelays {
 
     // MARK: Sending requests
 
-    /// Stores batches in their delay logs, retrying until the timeout. Gives up earlier if a log refuses a batch, the node
-    /// is stopping, or a retry could create a duplicate.
+    /// Stores batches in their delay logs, retrying until the timeout. Gives up earlier if a log refuses a batch, the
+    /// node is stopping, or a retry could create a duplicate.
     package func store(
         _ batches: [DelayedBatch], within timeout: Duration, completion: @escaping (DelayStoreResult) -> Void
     ) {

@@ -1,5 +1,5 @@
-// Estimates the peak memory of a release, a batch of due records for one partition or AMQP exchange. The whole amount is
-// reserved before the records are read, so a release never waits for memory while it holds some.
+// Estimates the peak memory of a release, a batch of due records for one partition or AMQP exchange. The whole amount
+// is reserved before the records are read, so a release never waits for memory while it holds some.
 
 package struct ReleaseMemory {
     package static let maxConcurrentCopies = 16

@@ -9,8 +9,9 @@ import Partitions
 import Records
 
 extension SharePartitionLeader {
-    /// Reserves memory for `copies` copies of a read of up to `maxBytes` at `offset`, and then calls `start`, unless the
-    /// share partition has closed. A read includes its first batch whatever the size, so that size is looked up first.
+    /// Reserves memory for `copies` copies of a read of up to `maxBytes` at `offset`, and then calls `start`, unless
+    /// the share partition has closed. A read includes its first batch whatever the size, so that size is looked up
+    /// first.
     func reserveMemory(
         forReadAt offset: Offset, maxBytes: Int, copies: Int = 1, use: MemoryBudget.Use,
         start: @escaping (MemoryGrant) -> Void
@@ -34,7 +35,8 @@ extension SharePartitionLeader {
         runOnPool({ firstHeader(.mayBlock) }, completion: reserve)
     }
 
-    /// Runs `work`, which decodes records from `offset` on with a `TraitReader`, on the pool once there is memory for it.
+    /// Runs `work`, which decodes records from `offset` on with a `TraitReader`, on the pool once there is memory for
+    /// it.
     func runTraitRead<Value: Sendable>(
         at offset: Offset, work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void
     ) {

@@ -1,5 +1,5 @@
-// One attempt to copy a release, a batch of due messages of an `x-delayed-message` exchange, to its queues. It routes the
-// messages in bounded steps, and then keeps only as many copies in flight as the delay log has reserved memory for.
+// One attempt to copy a release, a batch of due messages of an `x-delayed-message` exchange, to its queues. It routes
+// the messages in bounded steps, and then keeps only as many copies in flight as the delay log has reserved memory for.
 //
 // Unroutable messages and those of a deleted exchange are dropped. Temporary queues cannot deduplicate, so they get
 // their copies only after all other queues have stored theirs. A temporary queue that is out of memory is

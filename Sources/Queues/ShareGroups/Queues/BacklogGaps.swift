@@ -2,8 +2,8 @@
 // limits. Delayed and duplicate records leave such gaps, as do transaction markers and aborted records.
 //
 // The share partition treats a gap as a waiting record until delivery reaches it. Gaps are therefore consumed in offset
-// order, except by trait reads (`recheck`). Nothing is stored: each leader scans the parts of the log that can have gaps.
-// A gap that has not been scanned yet counts as a message.
+// order, except by trait reads (`recheck`). Nothing is stored: each leader scans the parts of the log that can have
+// gaps. A gap that has not been scanned yet counts as a message.
 //
 // Owner: the group's loop.
 
@@ -149,8 +149,8 @@ final class BacklogGaps {
 }
 
 extension PartitionLog {
-    /// The end of the last sealed segment that is small enough to have been emptied by reclamation. An offset reset puts
-    /// such offsets back into the backlog.
+    /// The end of the last sealed segment that is small enough to have been emptied by reclamation. An offset reset
+    /// puts such offsets back into the backlog.
     fileprivate var reclaimedEndEstimate: Offset {
         let segments = view.segments
         let limit = configuration.segmentBytes / 8

@@ -1,5 +1,5 @@
-// One step of the search for offsets without a deliverable record (see `BacklogGaps`). Batch headers suffice, except for
-// sparse batches, which have fewer records than offsets and must be decoded.
+// One step of the search for offsets without a deliverable record (see `BacklogGaps`). Batch headers suffice, except
+// for sparse batches, which have fewer records than offsets and must be decoded.
 
 import Basics
 import Log

@@ -10,7 +10,8 @@ extension SharePartitionLeader {
     /// The number of offsets in the backlog that are known to have no message.
     var gapCount: Int64 { updatedGaps()?.count ?? 0 }
 
-    /// The number of waiting records, including any in retry backoff. It can be too high while the log is being scanned.
+    /// The number of waiting records, including any in retry backoff. It can be too high while the log is being
+    /// scanned.
     var waitingCount: Int {
         // Count the gaps first, so that all of them are below the end.
         let gapCount = gapCount
@@ -34,8 +35,8 @@ extension SharePartitionLeader {
         }
     }
 
-    /// Returns nil unless the group is required by a queue. Scanning inherited records reads the whole backlog, so unless
-    /// `isExact` is set, that happens only where delays or deduplication are in use.
+    /// Returns nil unless the group is required by a queue. Scanning inherited records reads the whole backlog, so
+    /// unless `isExact` is set, that happens only where delays or deduplication are in use.
     private func updatedGaps(isExact: Bool = false) -> BacklogGaps? {
         guard isActive, retention != nil else { return nil }
         if gaps?.isReadCommitted != group.settings.isReadCommitted || (isExact && gaps?.scansInheritedRecords == false)

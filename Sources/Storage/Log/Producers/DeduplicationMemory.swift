@@ -1,8 +1,8 @@
 // Divides the deduplication share of the node's memory budget among the partitions that the node leads.
 //
 // A partition's table doubles while the budget has space. After that, expired IDs are removed from all tables, and then
-// the largest table gives up its older half to a smaller one. Busy partitions thus end up within a factor of two of each
-// other, and cannot displace the IDs of a quiet partition.
+// the largest table gives up its older half to a smaller one. Busy partitions thus end up within a factor of two of
+// each other, and cannot displace the IDs of a quiet partition.
 //
 // Lock order: `lastSweep`, then `members` or one table.
 
