@@ -67,6 +67,7 @@ final class SharePartitionLeader {
     private var pendingStores: [(ShareResult) -> Void] = []
     private var inFlightStores: [(ShareResult) -> Void] = []
     private var continuesWritePass = false
+    private(set) var refused = RefusedRanges()
     private lazy var timer = EarliestTimer(on: loop) { [weak self] in self?.expire() }
     private var writeBackoff = Backoff(from: .milliseconds(100), to: .seconds(10))
     /// Blocks writes during the backoff.
@@ -383,7 +384,14 @@ final class SharePartitionLeader {
         if !continuesWritePass { inFlightStores = exchange(&pendingStores, with: []) }
         lastWrite = loop.now
         waitingSince = waitingSince ?? lastWrite
+        var write = write
+        if mayResendRefused { refused.include(in: &write) }
         submit(write)
+    }
+
+    /// Whether there are refused changes for which the coordinator probably has space by now.
+    private var mayResendRefused: Bool {
+        refused.since != nil && (window.allowsPackedState || window.counts.unfinished <= window.settings.maxUnfinished)
     }
 
     private func submit(_ write: ShareWrite) {
@@ -393,9 +401,18 @@ final class SharePartitionLeader {
         ) { [self] code in
             guard code == .recordListTooLarge, cursor != nil, !window.allowsPackedState, !write.batches.isEmpty,
                 !isClosed
-            else { return finishWrite(code) }
+            else {
+                refused.finish(write, isStored: code == .none)
+                if !write.batches.isEmpty, mayResendRefused { window.requestWrite() }
+                return finishWrite(code)
+            }
             // The window grew large before the coordinator was downgraded. Retrying would stop the queue for good, so
-            // store only the start offset and the checkpoint.
+            // store only the start offset and the checkpoint for now. Members get an error. AMQP has none for an
+            // acknowledgement, so `store` succeeds, and health reports the refused changes until they are stored.
+            refused.add(write, at: loop.now)
+            inFlightCompletions = inFlightCompletions.map { completion in
+                { completion($0.code.isError ? $0 : ShareResult(code.forShareAcknowledge)) }
+            }
             context.logger.warning(
                 "share",
                 message: """
@@ -501,6 +518,7 @@ final class SharePartitionLeader {
     private func applyGroupSettings() {
         window.settings = windowSettings
         window.allowsPackedState = group.localGroups.allowsPackedStates
+        if mayResendRefused { window.requestWrite() }
     }
 
     private func apply(_ topic: TopicView) {

@@ -55,6 +55,9 @@ package struct ShareStateCoordinator: CoordinatorCore {
     /// The ranges of the snapshot parts that were replayed last. Parts are discarded unless their snapshot record
     /// directly follows them.
     private var snapshotParts = PackedRanges()
+    /// The state and its snapshot epoch when those parts were written. A log repair can remove the records between the
+    /// parts of one state and the snapshot of another, which must not inherit its acknowledgements.
+    private var partsOwner: (key: SharePartitionKey, epoch: Int32)?
     /// While loading, the log offset of the first of those parts.
     private var firstPartOffset = Offset.zero
 
@@ -63,8 +66,9 @@ package struct ShareStateCoordinator: CoordinatorCore {
     // MARK: Records
 
     package mutating func replay(_ record: ShareStateRecord, moment: Moment) {
-        if case .update(_, let value) = record, value.snapshotPart >= 0 {
-            if value.snapshotPart == 0 { snapshotParts = PackedRanges() }
+        if case .update(let key, let value) = record, value.snapshotPart >= 0 {
+            snapshotParts = value.snapshotPart == 0 ? PackedRanges() : parts(of: key, after: value.snapshotEpoch)
+            partsOwner = (key, value.snapshotEpoch)
             return snapshotParts.append(page: value.packedRanges)
         }
         defer { if snapshotParts.count > 0 { snapshotParts = PackedRanges() } }
@@ -75,11 +79,15 @@ package struct ShareStateCoordinator: CoordinatorCore {
             topics[key.topicId] = count > 0 ? count : nil
         case .snapshot(let key, let value?):
             if states[key] == nil { topics[key.topicId, default: 0] += 1 }
-            states[key] = StoredShareState(value, parts: snapshotParts)
+            states[key] = StoredShareState(value, parts: parts(of: key, after: value.snapshotEpoch &- 1))
         // An update without a snapshot is obsolete: its snapshot was pruned, or the state was deleted.
         case .update(let key, let value): states[key]?.apply(value)
         case .other: break
         }
+    }
+
+    private func parts(of key: SharePartitionKey, after snapshotEpoch: Int32) -> PackedRanges {
+        partsOwner?.key == key && partsOwner?.epoch == snapshotEpoch ? snapshotParts : PackedRanges()
     }
 
     package mutating func loaded(_ record: ShareStateRecord, at offset: Offset) {

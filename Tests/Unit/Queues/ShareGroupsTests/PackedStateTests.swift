@@ -127,6 +127,35 @@ import Testing
         #expect(next.takeEffects() == [.prune(below: Offset(Int64(end)))])
     }
 
+    @Test func `a snapshot ignores the parts of another state`() {
+        let other = SharePartitionKey(groupId: "other", topicId: Harness.key.topicId, partition: 0)
+        let log = packedState().log.map { record -> ShareStateRecord in
+            if case .update(_, let value) = record { .update(other, value) } else { record }
+        }
+        #expect(batches(replaying: log).isEmpty)
+    }
+
+    @Test func `refused ranges are kept until they are stored`() {
+        var refused = RefusedRanges()
+        let time = Harness().moment.now
+        let empty = ShareWrite(startOffset: 10, completeCount: 0, batches: [])
+        refused.add(ShareWrite(startOffset: 0, completeCount: 0, batches: oddOffsets(0..<20_000)), at: time)
+        var stored: [ShareStateBatch] = []
+        for code in [ErrorCode.recordListTooLarge, .none, .notCoordinator, .none] {
+            refused.finish(empty, isStored: true)
+            #expect(refused.since == time)
+            var write = empty
+            refused.include(in: &write)
+            if code == .recordListTooLarge {
+                refused.add(write, at: time)
+            } else {
+                refused.finish(write, isStored: code == .none)
+            }
+            if code == .none { stored += write.batches }
+        }
+        #expect(refused.since == nil && stored == oddOffsets(10..<20_000))
+    }
+
     @Test func `a truncation discards packed ranges`() {
         var harness = packedState()
         var checkpoint = ShareCheckpoint()
