@@ -108,7 +108,7 @@ struct RabbitConfiguration {
     private func read(_ path: String) throws -> [Entry] {
         let text = try TextFile.read(path, limit: RabbitConfiguration.maxFileBytes)
         return ["[", "%"].contains(text.first { !$0.isWhitespace })
-            ? RabbitConfigurationSyntax.entries(inErlangTerms: text, file: path)
+            ? try RabbitConfigurationSyntax.entries(inErlangTerms: text, file: path)
             : try RabbitConfigurationSyntax.entries(inConf: text, file: path)
     }
 

@@ -38,13 +38,17 @@ enum RabbitConfigurationSyntax {
     }
 
     /// Finds `{key, Value}` pairs in `[{application, [...]}, ...].`
-    static func entries(inErlangTerms text: String, file: String) -> [Entry] {
+    static func entries(inErlangTerms text: String, file: String) throws -> [Entry] {
         let tokens = erlangTokens(text)
         var isRelevant = false
-        return zip(tokens, tokens.dropFirst()).compactMap { token, next in
+        return try zip(tokens, tokens.dropFirst()).compactMap { token, next in
             if token.depth == 1 { isRelevant = erlangApplications.contains(token.text) }
-            guard isRelevant, token.startsTuple, !next.startsTuple, let key = erlangKeys[token.text] else { return nil }
-            return Entry(key: key, value: next.text, source: file)
+            guard isRelevant, token.startsTuple, let key = erlangKeys[token.text] else { return nil }
+            // Ignoring an encrypted password would leave the default user with the password `guest`.
+            if key == "default_pass", next.startsTuple {
+                throw Failure("\(file): default_pass must be plain text; remove it and set RABBITMQ_DEFAULT_PASS")
+            }
+            return next.startsTuple ? nil : Entry(key: key, value: next.text, source: file)
         }
     }
 

@@ -24,7 +24,7 @@ package final class AdminServer: Sendable {
     /// A metrics request fails after this long if an event loop is unresponsive. The Prometheus scrape timeout is 10
     /// seconds.
     private static let metricsTimeout: Duration = .seconds(5)
-    /// The deadline for responding to the readiness probe. The Kubernetes probe timeout is one second.
+    /// The deadline for responding to a probe. The Kubernetes probe timeout is one second.
     private static let probeTimeout: Duration = .milliseconds(500)
 
     private let environment: Environment
@@ -33,6 +33,7 @@ package final class AdminServer: Sendable {
     private let progress: RecoveryProgress
     private let watchdog: LoopWatchdog
     private let broker = SharedBroker()
+    private let amqpHealth = AmqpHealthEndpoint()
     private let console: Console
     private let servers = Mutex<[(server: HttpServer, port: OpenPort)]>([])
 
@@ -159,7 +160,7 @@ package final class AdminServer: Sendable {
         case "/metrics": respondWithMetrics(exchange, families: MetricTable.families)
         case "/metrics/kafka": respondWithMetrics(exchange, families: KafkaMetricTable.families)
         case "/metrics/rabbitmq": respondWithMetrics(exchange, families: RabbitMetricTable.families)
-        case "/healthz/live": exchange.respond(stuckLoopResponse() ?? HttpResponse(status: 200, text: "live"))
+        case "/healthz/live": respondUnlessStuck(exchange) { HttpResponse(status: 200, text: "live") }
         case "/healthz/amqp", "/healthz/amqp/alarms", "/healthz/amqp/local-alarms": respondWithAmqpHealth(exchange)
         case "/healthz/started": exchange.respond(startupProbeResponse)
         case "/healthz/ready": respondWithReadiness(exchange)
@@ -179,22 +180,32 @@ package final class AdminServer: Sendable {
         return watchdog.problem.map { HttpResponse(status: 503, text: $0) }
     }
 
+    /// Checks twice before failing. After the process was paused, as by SIGSTOP, a loop looks stuck until it has
+    /// finished the interrupted iteration.
+    private func respondUnlessStuck(_ exchange: HttpExchange, with response: @escaping () -> HttpResponse) {
+        guard stuckLoopResponse() != nil else { return exchange.respond(response()) }
+        exchange.respond(after: AdminServer.probeTimeout) { self.stuckLoopResponse() ?? response() }
+    }
+
     private func respondWithAmqpHealth(_ exchange: HttpExchange) {
         guard let broker = broker.value.withLock(\.self) else {
             return exchange.respond(HttpResponse(status: 503, text: recoveryStatusText))
         }
-        if let response = stuckLoopResponse() ?? broker.lifecycleProblem.map({ HttpResponse(status: 503, text: $0) }) {
-            return exchange.respond(response)
+        if let problem = broker.lifecycleProblem {
+            return exchange.respond(stuckLoopResponse() ?? HttpResponse(status: 503, text: problem))
         }
         let path = exchange.request.path
-        guard path.hasSuffix("alarms") else { return exchange.respond(AmqpHealthEndpoint.status(of: broker)) }
+        guard path.hasSuffix("alarms") else {
+            return respondUnlessStuck(exchange) { AmqpHealthEndpoint.status(of: broker) }
+        }
+        if let response = stuckLoopResponse() { return exchange.respond(response) }
         guard configuration.isBroker else {
             return exchange.respond(HttpResponse(status: 503, text: "this node is not a broker"))
         }
         exchange.respond(after: AdminServer.metricsTimeout) {
             HttpResponse(status: 503, text: "an event loop is not responding")
         }
-        AmqpHealthEndpoint.respondWithAlarms(exchange, of: broker, isLocal: path.hasSuffix("local-alarms"))
+        amqpHealth.respondWithAlarms(exchange, of: broker, isLocal: path.hasSuffix("local-alarms"))
     }
 
     private var startupProbeResponse: HttpResponse {

@@ -12,8 +12,14 @@ import Configuration
 import Environment
 import HttpServerIO
 import Listeners
+import Synchronization
 
-enum AmqpHealthEndpoint {
+final class AmqpHealthEndpoint: Sendable {
+    /// Keeps unauthenticated clients from using up the management API's limit on concurrent requests.
+    private static let maxAlarmQueries = 32
+
+    private let alarmQueryCount = Atomic(0)
+
     static func status(of broker: Broker) -> HttpResponse {
         let listeners = broker.openPorts.map { port -> Json in
             let name =
@@ -36,11 +42,16 @@ enum AmqpHealthEndpoint {
     }
 
     /// Lists the memory and disk alarms of this broker or of the whole cluster.
-    static func respondWithAlarms(_ exchange: HttpExchange, of broker: Broker, isLocal: Bool) {
+    func respondWithAlarms(_ exchange: HttpExchange, of broker: Broker, isLocal: Bool) {
+        guard alarmQueryCount.load(ordering: .relaxed) < Self.maxAlarmQueries else {
+            return exchange.respond(HttpResponse(status: 503, text: "too many alarm checks are in progress"))
+        }
+        alarmQueryCount.add(1, ordering: .relaxed)
         let request = ManagementRequest(
             method: "GET", target: "health/checks/\(isLocal ? "local-alarms" : "alarms")", body: .empty)
         let confinedExchange = Confined(exchange, to: exchange.server)
         broker.internalAmqp.manage(request, by: ApiUser(canModify: false)) { result in
+            self.alarmQueryCount.subtract(1, ordering: .relaxed)
             let report = try? JsonReader.read(ByteSlice(result.body))
             let alarms = report?["alarms"] ?? (result.status == 200 ? .array([]) : nil)
             let response =

@@ -320,5 +320,7 @@ extension HttpLoop.Connection {
             _ = unsafe send(socket, text, text.utf8.count, Int32(clamping: MSG_NOSIGNAL | MSG_DONTWAIT))
         }
         _ = shutdown(socket, Int32(clamping: SHUT_RDWR))
+        // evhttp frees a connection only after it has read the end of the stream.
+        if isPaused { unsafe bufferevent_enable(bufferEvent, Int16(clamping: EV_READ)) }
     }
 }

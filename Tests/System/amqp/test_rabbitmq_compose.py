@@ -111,6 +111,7 @@ def test_other_rabbitmq_settings_are_translated_or_reported_but_only_in_the_imag
     ("load_definitions = $(UNSET)", "the variable UNSET, which is not set"),
     ("load_definitions: d.json", "rabbitmq.conf:2: expected KEY = VALUE"),
     ("definitions.import_backend = https", "only from local files"),
+    ('[{rabbit, [{default_user, <<"ann">>}, {default_pass, {encrypted, <<"AAAA">>}}]}].', "default_pass must be plain text"),
 ])
 def test_unusable_definitions_fail_the_start_before_any_data_is_written(line, cause, tmp_path):
     write(tmp_path / "rabbitmq.conf", f"\n{line}\n")
@@ -174,6 +175,11 @@ def test_logins_and_health_checks_with_a_file_that_defines_guest(settings, varia
 def test_rabbitmq_conf_cannot_enable_guest_on_a_secured_node(start, tmp_path):
     write(tmp_path / "rabbitmq.conf", "default_user = guest\ndefault_pass = guest")
     start(SECURED[0], "super.users=User:ANONYMOUS;User:guest").api("GET", "whoami", expect=401)
+
+
+def test_finished_alarm_checks_do_not_count_toward_their_limit(start):
+    node = start()
+    assert {send_request(node.admin_port, "/healthz/amqp/alarms")[0] for _ in range(40)} == {200}
 
 
 def test_nothing_passes_until_a_failing_import_succeeds(start, tmp_path):

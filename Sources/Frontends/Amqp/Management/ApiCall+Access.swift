@@ -194,7 +194,13 @@ extension ApiCall {
         }
         forEachBatch(of: keys.indices, size: ApiCall.removalBatchSize) { [self] batch, next in
             var change = DefinitionChange()
-            for key in keys[batch] { change.remove(key.text) }
+            for key in keys[batch] {
+                change.remove(key.text)
+                // The request's own audit entry does not name the users.
+                caller.audit?.record(
+                    "DELETE", resource: .path("/api/users/" + DefinitionKey.escaped(key.name.bytes)), request: "HTTP",
+                    isAllowed: true, rule: "tags: \(caller.tags.joined(separator: ", "))")
+            }
             engine.writer.commit(change) { error in self.attempt { if let error { throw error } else { next() } } }
         } completion: {
             self.respond(isNew: false)

@@ -11,6 +11,7 @@ enum FuzzText {
     static func main() {
         drive([
             Entry("properties") { fuzzProperties($0.text()) },
+            Entry("rabbitmq-configuration") { fuzzRabbitConfiguration($0.text()) },
             Entry("node-value") { fuzzNodeValue(&$0) },
             Entry("topic-value") { fuzzTopicValue(&$0) },
             Entry("throttled-replicas") { fuzzThrottledReplicas($0.text()) },
@@ -76,6 +77,19 @@ private func fuzzThrottledReplicas(_ text: String) {
     guard let replicas = ThrottledReplicas(text), replicas.contains(partition: 3, broker: 7) else { return }
     precondition(
         text.contains("*") || (text.contains("3") && text.contains("7")), "a replica that is throttled was named")
+}
+
+/// Replaces the error type of CommandKit, which this package does not build.
+struct Failure: Error {
+    init(_: String) {}
+}
+
+private func fuzzRabbitConfiguration(_ text: String) {
+    for entry in (try? RabbitConfigurationSyntax.entries(inConf: text, file: "")) ?? [] {
+        precondition(!entry.value.contains("\n"), "a value ends with its line")
+    }
+    _ = try? RabbitConfigurationSyntax.entries(inErlangTerms: text, file: "")
+    _ = RabbitConfigurationSyntax.entries(inErlangFlags: text, variable: "")
 }
 
 // MARK: Command line

@@ -1,0 +1,1 @@
+../../../../Sources/App/CommandKit/RabbitConfigurationSyntax.swift
