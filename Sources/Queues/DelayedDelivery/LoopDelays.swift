@@ -191,11 +191,19 @@ package final class LoopDelays {
         }
         // Handle a local request directly, because encoding it would copy the records.
         guard leader != context.node.nodeId else { return receive(request, within: timeout, completion: completion) }
-        context.peers.sendDelayRequest(
-            request.encoded, to: leader, lane: request.kind == .release ? .released : .delayed, timeout: timeout
-        ) { response in
-            completion(response.map { DelayReply(rawValue: $0) ?? .retry } ?? .unknown)
+        let payload = request.encoded
+        let isRelease = request.kind == .release
+        let transmit = { [context] in
+            context.peers.sendDelayRequest(
+                payload, to: leader, lane: isRelease ? .released : .delayed, timeout: timeout
+            ) {
+                completion($0.map { DelayReply(rawValue: $0) ?? .retry } ?? .unknown)
+            }
         }
+        guard isRelease, PeerRpc.transferTime(of: payload) > .zero else { return transmit() }
+        // The loop's cached time is stale after copying a large batch. A connection opened now could start with its
+        // setup timeout already expired, on every attempt.
+        _ = context.loop.schedule(at: context.loop.now + .milliseconds(1)) { transmit() }
     }
 
     // MARK: Handling requests
