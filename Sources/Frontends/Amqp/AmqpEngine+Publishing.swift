@@ -11,14 +11,16 @@ extension AmqpEngine {
     /// The estimated memory of a message's entry and callback in one `QueueAppender`.
     private static let bytesPerCopy = 160
 
-    /// A temporary queue will keep a full copy.
+    /// Copies for temporary queues count more, so that few are in transit when those queues fill up.
     private func copyBytes(of message: Message, in queue: QueueDefinition) -> Int {
-        queue.temporaryHome == nil ? AmqpEngine.bytesPerCopy : message.memoryBytes
+        queue.temporaryHome == nil ? AmqpEngine.bytesPerCopy : min(message.memoryBytes, 4096)
     }
 
     /// Whether the message may be published now. Otherwise the caller tries again after `MemoryBudget.retryDelay`.
+    /// Each queue may always have one copy pending, so that an unavailable queue does not stop other fanouts.
     func hasMemory(toPublishTo queues: [QueueDefinition]) -> Bool {
         queues.count <= 1 || node.memory.allows(queues.count * AmqpEngine.bytesPerCopy, for: .publishes)
+            || queues.allSatisfy { !queueHandle(of: $0).hasPendingPublishes }
     }
 
     /// Reports each destination's outcome to `onEach`, and then the worst one, or stored if the route is empty.

@@ -28,8 +28,6 @@ import ReplicaManagement
 import ShareGroups
 
 final class AmqpEngine {
-    /// Routing steps after which work yields the event loop.
-    static let routingStepsPerIteration = WorkMeter.unitsPerSlice * WorkMeter.routingStepsPerUnit
     /// Rounds of messages between handles and leaders in one `step()`.
     private static let roundsPerIteration = 4
     private static let sessionCheckInterval = Duration.milliseconds(100)

@@ -358,7 +358,7 @@ final class AmqpSession: Session {
     }
 
     private func detachFromEngine(_ next: State, timeout: Duration = AmqpSession.closeTimeout) {
-        if case .open = state { postToEngine { $0.end() } }
+        if case .open = state { postToEngine { $0.disconnect() } }
         state = next
         setTimer(timeout) {
             $0.connection.close("timed out waiting for the AMQP client to close the connection")

@@ -4,7 +4,7 @@
 struct WorkMeter {
     /// The work of one stage, such as routing or dispatching, after which it yields.
     static let unitsPerSlice = 4000
-    static let routingStepsPerUnit = 50
+    private static let routingStepsPerUnit = 50
 
     /// The count at which a stage must yield.
     struct Slice {

@@ -1,5 +1,6 @@
 """When the node's memory budget is spent, queues wait without losing messages, and the broker says which and why."""
 import re
+import socket
 
 import pytest
 from amqp_fixtures import connect, consume, count, declare, drain, make_amqp, method, opened, publish, pump  # noqa: F401
@@ -92,3 +93,28 @@ def test_fanout_and_dead_letters_keep_their_order_within_a_small_budget(node):
     until(lambda: all(count(channel, f"dead{number}") == 200 for number in range(20)), 60)
     assert drain(channel, "dead19") == bodies
     await_all_released(node)
+
+
+@pytest.mark.parametrize("is_transactional", [False, True])
+def test_postponed_publishes_survive_their_connection(make_amqp, is_transactional):  # noqa: F811
+    amqp = make_amqp()
+    channel = connect(amqp).channel()
+    for number in range(100):
+        channel.queue_bind(declare(channel, f"q{number}", temporary=True), "amq.fanout")
+    empty_header = b"\2\0\1\0\0\0\x0e\0\x3c" + bytes(12) + b"\xce"
+    frames = (method(1, 60, 40, b"\0\0\x0aamq.fanout\0\0") + empty_header) * 150
+    link, received = opened(amqp), b""
+    while method(1, 20, 11, bytes(4)) not in received:
+        received += link.recv(4096)
+    link.sendall(method(1, 90, 10) + frames + method(1, 90, 20) if is_transactional else frames)
+    link.shutdown(socket.SHUT_WR)
+    until(lambda: count(channel, "q99") == 150, 60)
+
+
+def test_large_fanout_reaches_every_temporary_queue_that_is_being_read(node):
+    channel, received = connect(node).channel(), []
+    for number in range(30):
+        channel.queue_bind(declare(channel, f"q{number}", temporary=True), "amq.fanout")
+        received.append(consume(channel, f"q{number}", auto_ack=True))
+    connect(node).channel().basic_publish("amq.fanout", "", "x" * 1_000_000)
+    pump(channel.connection, lambda: all(received))

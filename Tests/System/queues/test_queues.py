@@ -160,7 +160,7 @@ def test_skipped_and_discarded_records_are_reported(node):
     assert "offset 1: discarded after 5 delivery attempts" in result.stderr
     output = martlet(node, "group", "explain", "w").stderr
     assert "discarded after 5 delivery attempts, without being dead-lettered (offset 1)" in output
-    assert "no dead-letter topic" in martlet(node, "doctor", check=False).stdout
+    assert "no dead-letter queue" in martlet(node, "doctor", check=False).stdout
 
 
 def test_documented_python_worker_consumes_from_a_queue(node):

@@ -180,9 +180,10 @@ extension BrokerKeys {
         balanceTolerancePercent.key, delayMaxMs.key, delayTopicMinIsr.key, delayTopicNumPartitions.key,
         delayTopicReplicationFactor.key, amqpListeners.key, amqpDefaultUser.key, amqpDefaultPassword.key,
         amqpDefinitions.key, amqpDefinitionsSkipIfUnchanged.key, amqpDefinitionsMinBrokers.key, loopStallTimeoutMs.key,
-        amqpDefaultVhost.key, amqpGuestRemote.key, amqpConsumerTimeoutMs.key, amqpLingerMs.key, memoryBudgetBytes.key,
-        amqpQueuesMaxBytes.key,
-        managementListener.key, console.key, consoleListener.key, auditLog.key, diskReserveBytes.key,
-        maxOpenSegments.key, diskThrottleBytes.key, amqpMessageMaxBytes.key, amqpChannelMax.key,
+        amqpDefaultVhost.key, amqpGuestRemote.key, amqpConsumerTimeoutMs.key, amqpMessageMaxBytes.key,
+        amqpChannelMax.key,
+        amqpLingerMs.key,
+        memoryBudgetBytes.key, amqpQueuesMaxBytes.key, managementListener.key, console.key, consoleListener.key,
+        auditLog.key, diskReserveBytes.key, maxOpenSegments.key, diskThrottleBytes.key,
     ]
 }

@@ -245,15 +245,39 @@ extension AmqpChannel {
             throw AmqpError(.preconditionFailed, explanation: "channel is not transactional")
         }
         var worst = PublishOutcome.stored
-        for routed in exchange(&uncommittedMessages, with: []) {
-            enqueue(routed) { [engine, memoryBytes = routed.memoryBytes] publishOutcome in
-                worst = max(worst, publishOutcome)
+        let finish = suspend(method) { [self] (_: Void) in finishCommit(method) { worst == .stored } }
+        enqueueCommitted(exchange(&uncommittedMessages, with: [])[...], onOutcome: { worst = max(worst, $0) }) {
+            finish(())
+        }
+    }
+
+    /// Enqueues a large transaction over several event-loop iterations.
+    private func enqueueCommitted(
+        _ messages: ArraySlice<RoutedMessage>, onOutcome: @escaping (PublishOutcome) -> Void,
+        completion: @escaping () -> Void
+    ) {
+        var rest = messages
+        let slice = engine.work.slice()
+        while let routed = rest.first {
+            let hasMemory = engine.hasMemory(toPublishTo: routed.route.queues)
+            guard hasMemory, engine.work.isWithin(slice) else {
+                engine.after(hasMemory ? .milliseconds(1) : MemoryBudget.retryDelay) { [self, rest] in
+                    enqueueCommitted(rest, onOutcome: onOutcome, completion: completion)
+                }
+                return
+            }
+            rest.removeFirst()
+            enqueue(routed) { [engine, memoryBytes = routed.memoryBytes] outcome in
+                onOutcome(outcome)
                 engine.transactionMemory.used -= memoryBytes
             }
         }
+        completion()
+    }
+
+    private func finishCommit(_ method: ClientMethod, isStored: @escaping () -> Bool) {
         // Acknowledgements are applied only after the publishes are stored. Otherwise a failure between the two would
         // lose a message that the client has consumed and republished.
-        let isStored = { worst == .stored }
         awaitCommitStep(method, if: isStored) { [self] in
             guard !uncommittedAcknowledgements.isEmpty else { return respond(to: method) }
             for (deliveries, outcome) in exchange(&uncommittedAcknowledgements, with: []) {

@@ -127,6 +127,8 @@ final class AmqpConnectionState {
     private var isPostponed = false
     /// The client has sent connection.close and is waiting for close-ok.
     private var isClosing = false
+    /// The memory of the commands that were still waiting when the socket closed.
+    private var drainingBytes: Int?
     private var hasEnded = false
 
     /// `onOutput` passes output to the session.
@@ -268,13 +270,23 @@ final class AmqpConnectionState {
         returnCredit(atLeast: DeliveryCredit.step)
     }
 
+    /// The socket has closed. Commands that only wait for their turn are still handled, because a client may publish or
+    /// acknowledge and then exit at once.
+    func disconnect() {
+        guard isPostponed, !backlog.isEmpty, drainingBytes == nil else { return end() }
+        let bytes = backlog.reduce(0) { $0 + $1.byteCount }
+        drainingBytes = bytes
+        engine.messageMemory.used += bytes
+        for consumer in consumers.sorted(by: { $0.options.id < $1.options.id }) { consumer.channel.remove(consumer) }
+    }
+
     /// Closes the connection, requeues its unacked messages and deletes its exclusive queues.
     func end(_ reason: ClientOutput.End? = nil) {
         guard !hasEnded else { return }
         hasEnded = true
         uncreditedBytes = 0
         backlog = []
-        engine.messageMemory.used += publishingBytes
+        engine.messageMemory.used += publishingBytes - (drainingBytes ?? 0)
         for channel in sortedChannels { remove(channel) }
         discardQueues {}
         returnCredit(atLeast: 1)
@@ -316,7 +328,9 @@ final class AmqpConnectionState {
                 backlog.removeFirst()
                 continue
             }
-            if command.content != nil, let alarm = engine.alarm { return block(alarm) }
+            if command.content != nil, drainingBytes == nil || !engine.hasControllerSession, let alarm = engine.alarm {
+                return block(alarm)
+            }
             backlog.removeFirst()
             do throws(AmqpError) {
                 if try handle(command) { countHandled(command.byteCount) }
@@ -358,6 +372,7 @@ final class AmqpConnectionState {
     func proceed() {
         isPostponed = false
         processCommands()
+        if drainingBytes != nil, !isPostponed { end() }
     }
 
     /// Resumes the commands that were queued behind a suspended method.

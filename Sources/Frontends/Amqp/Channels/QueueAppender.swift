@@ -151,7 +151,11 @@ final class QueueAppender {
             engine.diskAlarms.remove(handle.queue.id)
         }
         switch result {
-        case .retry: return pause(.milliseconds(50))
+        case .retry:
+            // A temporary queue has stored nothing, and makes its publishers wait for as long as it is full.
+            if handle.queue.temporaryHome != nil { inFlight?.mayBeStored = earlierAttemptMayBeStored }
+            if handle.blocksPublishers { lastProgress = engine.loop.now }
+            return pause(.milliseconds(50))
         case .diskFull:
             // The disk alarm blocks publishers indefinitely, so do not time out.
             lastProgress = engine.loop.now

@@ -86,6 +86,8 @@ final class QueueHandle {
     /// Nil while the handle is not attached.
     var leader: NodeId? { attachmentEpoch == nil ? nil : location?.node }
 
+    var hasPendingPublishes: Bool { appender.hasMessages }
+
     /// Nil unless publishes are waiting for the leader.
     var stall: QueueStall? {
         appender.hasMessages

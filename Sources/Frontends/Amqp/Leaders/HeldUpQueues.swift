@@ -57,7 +57,8 @@ final class HeldUpQueues {
                 continue
             }
             order.append(id)
-            if mayProceed(from: entry.limit) { engine.leaders.markDue(id) }
+            // A temporary queue may also be blocking its publishers.
+            if entry.queue.temporaryHome != nil || mayProceed(from: entry.limit) { engine.leaders.markDue(id) }
             guard !entry.isLogged, engine.loop.now - entry.since >= HeldUpQueues.reportDelay else { continue }
             entries[id]?.isLogged = true
             engine.logger.warning(

@@ -40,10 +40,7 @@ final class LogStore: QueueStore {
     private var reservedIndexBytes = 0
     /// Messages that return to `index` when their retry delays end.
     private var retrying = Heap<Retry>()
-    /// The number and body bytes of the ready messages below `countedEnd`, including any that others have taken since.
-    private var counted = (messages: 0, bytes: 0)
-    private var isRecounting = false
-    private var countedEnd: Int64 = 0
+    private var size = BacklogSize()
 
     init(_ queue: QueueDefinition, log: QueueLog, possiblyDeliveredEnd: Int64, engine: AmqpEngine) {
         self.queue = queue
@@ -93,19 +90,21 @@ final class LogStore: QueueStore {
 
     // MARK: Reading ahead
 
-    /// Visits the records of ready messages from `next` up to `end`, advancing `next`. Returns whether the scan is
+    /// Visits the records of waiting messages from `next` up to `end`, advancing `next`. Returns whether the scan is
     /// complete.
     private func scan(
         _ next: inout Int64, upTo end: Int64, maxChunks: Int = LogStore.chunksPerIteration, visit: (Record) -> Void
     ) -> Bool {
-        guard let cursor, let first = cursor.firstReady else { return true }
+        guard let cursor, let first = cursor.firstWaiting else { return true }
         next = max(next, first)
         for _ in 0..<maxChunks {
             guard next < end else { return true }
             guard let chunk = log.chunk(at: next) else { return false }
             let range = next..<min(chunk.range.upperBound, cursor.end)
             for record in chunk.records where range.contains(record.offset.rawValue) {
-                if cursor.deliveryCount(ofReady: record.offset.rawValue) != nil { visit(record) }
+                if isReady(record.offset.rawValue) || cursor.retryTime(of: record.offset.rawValue) != nil {
+                    visit(record)
+                }
             }
             engine.work.spend(Int(min(range.upperBound - next, Int64(chunk.records.count))) / 8)
             next = range.upperBound
@@ -115,18 +114,25 @@ final class LogStore: QueueStore {
     }
 
     func readyByteCount(exactAbove threshold: Int) -> Int? {
-        if readyCount == 0 { counted = (0, 0) }
-        let isComplete = scan(&countedEnd, upTo: end) {
-            counted = (counted.messages + 1, counted.bytes + ($0.value?.count ?? 0))
+        guard let cursor, cursor.firstWaiting != nil else {
+            size = BacklogSize()
+            return 0
         }
-        guard isComplete else { return nil }
-        if exchange(&isRecounting, with: false) { counted.messages = min(counted.messages, readyCount) }
-        guard counted.bytes > threshold, counted.messages > readyCount else { return max(0, counted.bytes) }
-        // Kafka consumers or a record deletion have taken messages of unknown sizes.
-        counted = (0, 0)
-        countedEnd = 0
-        isRecounting = true
-        return readyByteCount(exactAbove: threshold)
+        guard count(from: \.end, upTo: end) else { return nil }
+        repeat {
+            guard count(from: \.recounting.next, upTo: size.recounting.end) else { return nil }
+        } while size.recountNextBlock(waitingCount: size.bytes > threshold ? cursor.waitingCount : .max)
+        return size.bytes
+    }
+
+    private func count(from position: WritableKeyPath<BacklogSize, Int64>, upTo end: Int64) -> Bool {
+        var next = size[keyPath: position]
+        guard next < end else { return true }
+        defer { size[keyPath: position] = min(next, end) }
+        return scan(&next, upTo: end) { record in
+            let offset = record.offset.rawValue
+            if offset < end { size.add(1, at: offset, bodyBytes: record.value?.count ?? 0) }
+        }
     }
 
     /// A queue with an empty index may always extend it.
@@ -142,8 +148,14 @@ final class LogStore: QueueStore {
         guard indexEnd < end, hasIndexMemory else { return true }
         return scan(&indexEnd, upTo: end, maxChunks: maxChunks) { record in
             let level = queue.settings.priorityLevel(of: Message.priority(of: record))
-            if level > 0 { index.insert(record.offset.rawValue, level: level) }
+            addToIndex(record.offset.rawValue, level: level)
         }
+    }
+
+    private func addToIndex(_ id: Int64, level: Int) {
+        guard level > 0 else { return }
+        guard let time = cursor?.retryTime(of: id) else { return index.insert(id, level: level) }
+        retrying.insert(Retry(time: time, id: id, level: level))
     }
 
     // MARK: Messages
@@ -158,7 +170,7 @@ final class LogStore: QueueStore {
                 guard readPriorities(upTo: min(end, offset + LogStore.lookahead)) else { return .pending }
                 while let retry = retrying.min, cursor.retryTime(of: retry.id) != retry.time {
                     retrying.minPop()
-                    index.insert(retry.id, level: retry.level)
+                    addToIndex(retry.id, level: retry.level)
                 }
                 index.removeStale(isReady: isReady)
                 // Each out-of-order delivery adds offset ranges (runs) to the stored share state. At their limit, fall
@@ -190,7 +202,7 @@ final class LogStore: QueueStore {
 
     func acquire(_ ref: MessageRef) -> Bool {
         guard cursor?.acquire(ref.id) ?? false else { return false }
-        if ref.id < countedEnd { counted = (counted.messages - 1, counted.bytes - ref.bodyBytes) }
+        if size.covers(ref.id) { size.add(-1, at: ref.id, bodyBytes: ref.bodyBytes) }
         return true
     }
 
@@ -199,14 +211,9 @@ final class LogStore: QueueStore {
     func release(_ refs: [MessageRef], wereSent: Bool) {
         cursor?.release(refs.map(\.id), wereSent: wereSent)
         for ref in refs {
-            if ref.id < countedEnd { counted = (counted.messages + 1, counted.bytes + ref.bodyBytes) }
+            if size.covers(ref.id) { size.add(1, at: ref.id, bodyBytes: ref.bodyBytes) }
             let level = queue.settings.priorityLevel(of: ref.priority)
-            guard level > 0 else { continue }
-            if let time = cursor?.retryTime(of: ref.id) {
-                retrying.insert(Retry(time: time, id: ref.id, level: level))
-            } else if ref.id < indexEnd {
-                index.insert(ref.id, level: level)
-            }
+            if ref.id < indexEnd { addToIndex(ref.id, level: level) }
         }
         guard !wereSent else { return }
         for ref in refs.sorted(by: { $0.id > $1.id }) where cursor?.deliveryCount(ofReady: ref.id) == 0 {
@@ -219,7 +226,7 @@ final class LogStore: QueueStore {
     func purge() {
         cursor?.purge()
         index = ReadyIndex()
-        counted = (0, 0)
+        size = BacklogSize()
     }
 
     func finishIteration() {

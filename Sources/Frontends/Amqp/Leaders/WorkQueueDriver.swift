@@ -138,8 +138,12 @@ final class WorkQueueDriver: QueueLeader {
                 pending.completedTargets = completedTargets
                 handle(.deadLettered(pending, outcome))
             }
-        case .deadLetterRejected(let message):
-            engine.deadLetters.publish(message, from: queue, reason: .maxLength, skipping: nil) { _, _ in }
+        case .deadLetterRejected(let messages, let heldResponse):
+            gather(messages) { message, done in
+                engine.deadLetters.publish(message, from: queue, reason: .maxLength, skipping: nil) { _, _ in done(()) }
+            } completion: { [self] (_: [Void]) in
+                if let (event, broker) = heldResponse { engine.leaders.send(event, of: queue.id, to: broker) }
+            }
         case .deleteQueue: engine.writer.discard([queue])
         }
     }
@@ -148,16 +152,16 @@ final class WorkQueueDriver: QueueLeader {
         switch storage {
         case .log(let store): store.log.append(batch, completion: completion)
         case .memory(let store):
-            guard store.append(batch, at: machine.moment.wallClock) else {
+            let result = store.append(batch, at: machine.moment.wallClock)
+            if case .full = result {
                 engine.logger.warning(
                     "connection",
-                    message: "rejected AMQP messages: temporary queues use far more than martlet.amqp.queues.max.bytes",
+                    message: "rejected dead letters: temporary queues use more than martlet.amqp.queues.max.bytes",
                     fields: [("queue", "\(queue.name)")], atMostEvery: .seconds(10))
-                return completion(.full(fittingIndices: []))
             }
             // Block before confirming, or the confirm would release more messages.
             updateFlow()
-            completion(.stored)
+            completion(result)
         }
     }
 

@@ -21,11 +21,12 @@ final class DeadLetterPublisher {
 
     private unowned let engine: AmqpEngine
     private var jobs: Deque<Job> = []
-    private var isAwaitingMemory = false
+    /// Jobs that wait for memory, and the later jobs of the same source queues.
+    private var deferred: (jobs: [Job], sources: Set<Uuid>) = ([], [])
 
     init(_ engine: AmqpEngine) { self.engine = engine }
 
-    var hasWork: Bool { !jobs.isEmpty && !isAwaitingMemory }
+    var hasWork: Bool { !jobs.isEmpty }
 
     /// The caller has reserved the message's memory for dead letters, which is released on completion.
     func publish(
@@ -42,21 +43,26 @@ final class DeadLetterPublisher {
 
     func process() {
         let slice = engine.work.slice()
-        while !isAwaitingMemory, engine.work.isWithin(slice), let job = jobs.first {
-            engine.work.spend(job.message.workUnits)
-            guard start(job) else {
-                isAwaitingMemory = true
-                engine.after(MemoryBudget.retryDelay) { [self] in isAwaitingMemory = false }
-                return
-            }
-            jobs.removeFirst()
+        while engine.work.isWithin(slice), let job = jobs.popFirst() {
+            guard deferred.sources.contains(job.queue.id) || !start(job) else { continue }
+            if deferred.jobs.isEmpty { engine.after(MemoryBudget.retryDelay, action: resumeDeferred) }
+            deferred.jobs.append(job)
+            deferred.sources.insert(job.queue.id)
         }
     }
 
-    func close() { jobs = [] }
+    private func resumeDeferred() {
+        for job in exchange(&deferred, with: ([], [])).jobs.reversed() { jobs.prepend(job) }
+    }
+
+    func close() {
+        jobs = []
+        deferred = ([], [])
+    }
 
     /// Returns false if the job must wait for memory.
     private func start(_ job: Job) -> Bool {
+        engine.work.spend(job.message.workUnits)
         guard engine.hasControllerSession else {
             finish(job, outcome: .failed, completedTargets: job.completedTargets)
             return true

@@ -30,8 +30,10 @@ package final class DeliveryCredit {
         return unread < DeliveryCredit.maxUnreadBytes && memory.allows(DeliveryCredit.step, for: .deliveries)
     }
 
+    /// One large delivery is always allowed, because delivering may be the only way to free memory.
     func hasMemory(for message: Message) -> Bool {
         message.memoryBytes <= DeliveryCredit.step || memory.allows(message.memoryBytes, for: .deliveries)
+            || memory.usedBytes(of: .deliveries) == 0
     }
 
     /// Counts a delivery against the consumer's prefetch and credit, and returns the event that carries it.

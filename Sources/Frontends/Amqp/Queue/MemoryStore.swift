@@ -45,18 +45,23 @@ package final class MemoryStore: QueueStore {
         return memoryBytes > memory.max / 16 || memory.used - memory.max > memory.max / 4 ? .temporaryMemory : nil
     }
 
-    /// Returns false if memory is far over its limit. Publishers are blocked much earlier, but dead letters and
-    /// messages in transit are not. A small batch for an empty queue is always accepted.
-    package func append(_ batch: ByteSlice, at time: Timestamp) -> Bool {
-        guard !memory.isExhausted || memoryBytes == 0 && batch.count <= DeliveryCredit.step else { return false }
-        for record in records(of: batch) {
+    /// Publishers are blocked before they route, so their messages in transit are accepted until memory is far over its
+    /// limit. Dead letters cannot be blocked, so a full queue rejects them.
+    package func append(_ batch: ByteSlice, at time: Timestamp) -> QueueAppendResult {
+        let arrivals = records(of: batch)
+        if memoryBytes > memory.max / 16, memory.used - memory.max > memory.max / 8 {
+            let published = arrivals.indices.filter { !Message.of(arrivals[$0], in: name).isDeadLetter }
+            if published.count < arrivals.count { return .full(fittingIndices: published) }
+        }
+        guard !memory.isExhausted || memoryBytes == 0 && batch.count <= DeliveryCredit.step else { return .retry }
+        for record in arrivals {
             let entry = QueuedMessage(id: end, message: Message.of(record.copied(), in: name), arrival: time)
             messages[end] = StoredMessage(entry: entry)
             end += 1
             memoryBytes += entry.message.memoryBytes
             makeReady(entry.ref)
         }
-        return true
+        return .stored
     }
 
     private func makeReady(_ ref: MessageRef) {

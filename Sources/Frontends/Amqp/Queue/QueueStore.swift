@@ -28,7 +28,8 @@ package protocol QueueStore: AnyObject {
     var readyCount: Int { get }
     /// Whether more than `limit` messages are certainly ready. `readyCount` can briefly include empty offsets.
     func hasMoreReady(than limit: Int) -> Bool
-    /// Total body bytes of the ready messages, or nil while unknown. A result up to `threshold` may be too high.
+    /// Total body bytes of the messages that are ready or in retry backoff, or nil while unknown. A result up to
+    /// `threshold` may be too high.
     func readyByteCount(exactAbove threshold: Int) -> Int?
     /// The limit on acquired messages across all consumers.
     var maxAcquired: Int { get }

@@ -75,7 +75,7 @@ extension WorkQueue {
         wake(at: now)
     }
 
-    func reserveDeadLetterMemory(_ bytes: Int) -> Bool {
+    private func reserveDeadLetterMemory(_ bytes: Int) -> Bool {
         if memory.tryReserve(bytes, for: .deadLetters) { return true }
         reachedLimit = .deadLetterMemory
         return false

@@ -60,7 +60,7 @@ extension WorkQueue {
         return true
     }
 
-    /// Returns nil if the request must wait. At a limit, the response has no message.
+    /// Returns nil if the request must wait. At the limit on unacked messages, the response has no message.
     private func get(for broker: AttachedBroker) -> QueueResponse? {
         dispatch()
         guard store.mayDeliver() else { return nil }
@@ -71,7 +71,10 @@ extension WorkQueue {
         case .found(let entry):
             // The memory of a large response is counted only once it reaches its connection.
             guard remainingWork > 0 || entry.message.workUnits == 1 || !consumers.isEmpty else { return nil }
-            guard checkLimits(toDeliver: entry) else { break }
+            guard checkLimits(toDeliver: entry) else {
+                if reachedLimit == .deliveryMemory { return nil }
+                break
+            }
             guard reserveDelivery(entry) else { return nil }
             found = acquire(entry, by: broker.node, consumer: nil) ? entry : nil
         }
@@ -129,8 +132,7 @@ extension WorkQueue {
             fitting.append(index)
         }
         guard rejected.isEmpty else {
-            guard deadLetter(rejected: rejected) else { return false }
-            emit(.send(.appended(number: number, .full(fittingIndices: fitting)), to: broker))
+            reject(rejected, responding: .appended(number: number, .full(fittingIndices: fitting)), to: broker)
             return true
         }
         append(
@@ -149,18 +151,18 @@ extension WorkQueue {
             available.reduce(0) { $0 + ($1.options.prefetch == 0 ? maximum : $1.options.prefetch - $1.unackedCount) })
     }
 
-    /// Dead-letters rejected records for reject-publish-dlx. Returns false if that must wait for memory.
-    private func deadLetter(rejected records: [Record]) -> Bool {
-        guard settings.overflow == .rejectPublishDLX, settings.deadLetterExchange != nil else { return true }
-        let messages = records.map { Message.of($0, in: name) }
-        let bytes = messages.reduce(0) { $0 + $1.memoryBytes }
-        if !reserveDeadLetterMemory(bytes) {
-            // A batch of dead letters holds this memory itself, so it would wait forever.
-            guard messages.contains(where: \.isDeadLetter) else { return false }
+    /// Dead-letters the records for reject-publish-dlx. It must not wait for memory, which dead letters on their way to
+    /// this queue may hold.
+    private func reject(_ records: [Record], responding response: QueueEvent, to broker: AttachedBroker) {
+        if settings.overflow == .rejectPublishDLX, settings.deadLetterExchange != nil {
+            let messages = records.map { Message.of($0, in: name) }
+            let bytes = messages.reduce(0) { $0 + $1.memoryBytes }
+            let hasMemory = memory.allows(bytes, for: .deadLetters)
             memory.reserve(bytes, for: .deadLetters)
+            emit(.deadLetterRejected(messages, heldResponse: hasMemory ? nil : (response, broker)))
+            guard hasMemory else { return }
         }
-        for message in messages { emit(.deadLetterRejected(message)) }
-        return true
+        emit(.send(response, to: broker))
     }
 
     /// Stores a batch without checking limits. Retries to a temporary queue are deduplicated here by batch number; a

@@ -62,6 +62,12 @@ package final class QueueCursor {
     package var end: Int64 { partition.readableEnd.rawValue }
     package var readyCount: Int { partition.readyCount }
     package func hasMoreReady(than limit: Int) -> Bool { partition.excess(over: limit) > 0 }
+    /// A waiting record is ready or in retry backoff.
+    package var waitingCount: Int { partition.waitingCount }
+    package var firstWaiting: Int64? {
+        let first = partition.window.runs.first(.available)?.first ?? partition.window.endOffset
+        return first < end ? first : nil
+    }
     package var firstReady: Int64? {
         let first = partition.window.firstReady
         return first < end ? first : nil

@@ -45,7 +45,7 @@ package enum ShareRecordState: Int8, CaseIterable, Sendable {
     /// log.
     case archived
 
-    /// Whether the record is never delivered again.
+    /// Whether the record is complete. An archiving record is not, because its dead letter is pending.
     package var isFinal: Bool { self == .acknowledged || self == .archived }
 }
 

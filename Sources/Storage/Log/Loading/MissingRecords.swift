@@ -18,10 +18,10 @@ package struct MissingRecords: Hashable, Sendable, CustomStringConvertible {
         case found = 0
         /// The log was truncated at the first gap and is refetching from a leader.
         case refilling = 1
-        /// No replica has the records, so the log continues without them.
+        /// The replica leads without the records. A replica that did not respond in time may still have them.
         case accepted = 2
-        /// The log directory predates the node's last shutdown, so another replica may have more records. The range is
-        /// only a placeholder: one offset at the log end.
+        /// Another replica may have more records, for example because the log directory is a stale copy. The range is a
+        /// placeholder of one offset at the log end. This state is never stored.
         case suspected = 3
     }
 

@@ -1,7 +1,7 @@
 // Compresses and decompresses record batches.
 //
 // Compression works on whole buffers. `Decompressor` streams into caller-provided blocks and limits the total output,
-// so a decompression bomb uses only one block of memory. Each codec's library is called from a single file.
+// so a decompression bomb uses one block and the codec's buffers. Each codec's library is called from a single file.
 //
 // Snappy is an exception: it decompresses each of its own blocks whole, up to the limit.
 

@@ -130,9 +130,9 @@ private func number(_ value: Int64) -> FieldValue { .integer(value, typeCode: UI
     @Test func `large deliveries and dead letters wait for memory, and name their limit`() throws {
         let queue = try QueueHarness(["x-dead-letter-exchange": text("dlx")], memoryLimit: 1 << 20)
         queue.consume()
-        queue.memory.reserve(1 << 20, for: .management)
+        queue.memory.reserve(1 << 20, for: .deliveries)
         #expect(queue.publish(bytes: 100_000) == ["confirm"] && queue.queue.reachedLimit == .deliveryMemory)
-        queue.memory.release(1 << 20, for: .management)
+        queue.memory.release(1 << 20, for: .deliveries)
         #expect(queue.run(nil) == ["deliver 0 to 1"])
         queue.memory.reserve(1 << 20, for: .management)
         #expect(queue.settle(0, .rejected) == [] && queue.queue.reachedLimit == .deadLetterMemory)
