@@ -167,6 +167,14 @@ groups:
           summary: "Share group {{ $labels.group }} is blocked on {{ $labels.topic }}: all in-flight records are in retry backoff"
           description: "Check why the workers are failing. `martlet group explain` shows when delivery resumes."
           runbook: "Docs/operations/alerts.md#martletqueueheldup"
+      - alert: MartletQueueLimited
+        expr: martlet_amqp_queue_limited_seconds > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.queue }} in vhost {{ $labels.vhost }} is at the limit on {{ $labels.limit }}"
+          description: "Check that consumers read and acknowledge their messages, or raise the limit."
+          runbook: "Docs/operations/alerts.md#martletqueuelimited"
       - alert: MartletDeadLettersUnwritten
         expr: sum by (job, group, topic) (martlet_share_unwritten_dead_letters) > 0
         for: 10m
