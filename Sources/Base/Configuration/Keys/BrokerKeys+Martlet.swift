@@ -131,10 +131,7 @@ extension BrokerKeys {
         summary: "Memory for queues, delayed delivery, deduplication and the management API; 0 is 3/8 of the memory.")
     package static let amqpQueuesMaxBytes = Setting<Int>(
         "martlet.amqp.queues.max.bytes", kind: .long, default: "0", range: .atLeast(0),
-        summary: """
-            The memory limit for messages in temporary AMQP queues and open transactions, at which publishers are \
-            blocked; 0 means an eighth of the node's memory limit.
-            """)
+        summary: "Memory for temporary queues, and again for AMQP transactions; 0 is a third of the memory budget.")
     package static let managementListener = Setting<String>(
         "martlet.management.listener", default: "http://127.0.0.1:15672",
         summary: """
