@@ -39,7 +39,8 @@ class Monitor(threading.Thread):
         return (self.broker.group / "memory.stat").read_text()
 
     def run(self):
-        while not self.stopped.wait(1):
+        # The metrics of 5,000 queues are expensive enough to slow down the loads.
+        while not self.stopped.wait(3):
             with contextlib.suppress(*CONNECTION_ERRORS):
                 lines = send_request(self.broker.admin_port, "/metrics")[2].decode().splitlines()
                 self.sample = self.memory_stat() + "\n".join(line for line in lines if line.startswith("martlet_memory_"))
