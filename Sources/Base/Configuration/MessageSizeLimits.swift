@@ -12,9 +12,9 @@ package enum MessageSizeLimits {
     static let queueTopicBytes = defaultBodyBytes + envelopeBytes
     /// The `max.message.bytes` stored on a queue's dead-letter topic, whose records have additional headers.
     package static let deadLetterTopicBytes = queueTopicBytes + (1 << 20)
-    /// The largest request or response between brokers: a 512 MiB message and the smaller ones sent with it. It does
-    /// not depend on the setting, because stored messages must be replicated and delivered after that is lowered.
-    package static let interBrokerBytes = 520 << 20
+    /// The largest request between brokers: a 128 MiB message and the smaller ones sent with it. It does
+    /// not depend on the setting, because stored messages must still be delivered after that is lowered.
+    package static let interBrokerBytes = 136 << 20
     /// A node needs this multiple of the message size as memory. It can hold one message as received, as a record
     /// batch, in a request to or from a peer, and as a delivery, while the next one arrives.
     private static let memoryFactor = 8

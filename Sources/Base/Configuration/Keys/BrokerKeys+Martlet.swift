@@ -114,7 +114,7 @@ extension BrokerKeys {
         "martlet.amqp.consumer.timeout.ms", kind: .long, default: "1800000", range: .atLeast(0),
         summary: "How long a delivery can remain unacked before its AMQP channel is closed; 0 disables the timeout.")
     package static let amqpMessageMaxBytes = Setting<Int>(
-        "martlet.amqp.message.max.bytes", default: "16777216", range: .between(1, 536_870_912),
+        "martlet.amqp.message.max.bytes", default: "16777216", range: .between(1, 134_217_728),
         summary: """
             The largest AMQP message body, for new and existing queues. A value above 16 MiB applies once every \
             broker has it, and must not exceed an eighth of the node's memory limit.

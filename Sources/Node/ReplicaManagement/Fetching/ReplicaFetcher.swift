@@ -188,7 +188,7 @@ final class ReplicaFetcher {
         guard let endpoint = service.interBrokerEndpoint(of: leader) else { return nil }
         var connection = ChannelSettings()
         connection.clientId = "broker-\(service.node.nodeId)-fetcher-\(loop.index)"
-        connection.maxResponseBytes = max(MessageSizeLimits.interBrokerBytes, settings.maxResponseBytes)
+        connection.maxResponseBytes = max(connection.maxResponseBytes, settings.maxResponseBytes)
         let channel = Channel(
             SocketAddress(host: endpoint.host, port: endpoint.port), on: loop,
             network: service.node.network(of: service.node.configuration.interBrokerListener), settings: connection)
