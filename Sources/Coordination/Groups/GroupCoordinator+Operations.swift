@@ -51,6 +51,7 @@ extension GroupCoordinator {
             classicGroups[groupId]?.explained(context) ?? consumerGroups[groupId]?.explained(context)
             ?? shareGroups[groupId]?.explained(context)
         if let group = streamsGroups[groupId] { explanation = group.explained(context) }
+        explanation?.time = moment.wallClock
         explanation?.progress = progress(of: groupId, moment: moment)
         return .responding(token, reply: explanation, isImmediate: true)
     }

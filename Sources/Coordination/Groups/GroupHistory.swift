@@ -161,5 +161,7 @@ package struct GroupExplanation: Hashable, Sendable {
     /// The time since each partition's committed offset last changed or, for topics without commits, since members
     /// started consuming.
     package var progress: [TopicPartition: Duration] = [:]
+    /// When `progress` was measured, by the clock that timed the events.
+    package var time = Timestamp.none
     package var problem: Problem?
 }

@@ -167,12 +167,11 @@ final class AmqpSession: Session {
                     .connectionForced,
                     explanation: "this broker is out of contact with the cluster: connect to another one")
             }
-            send([.bytes(response)])
+            if handshake.isComplete { open(response: response) } else { send([.bytes(response)]) }
         case .authenticate(let credentials): authenticate(credentials)
         case .nothing: break
         }
         frames.maxFrameSize = handshake.parameters.maxFrameSize
-        if handshake.isComplete, case .handshake = state { open() }
         return nil
     }
 
@@ -209,7 +208,7 @@ final class AmqpSession: Session {
         }
     }
 
-    private func open() {
+    private func open(response: ByteSlice) {
         state = .open
         var parameters = handshake.parameters
         parameters.origin = ClientOrigin(
@@ -225,6 +224,8 @@ final class AmqpSession: Session {
                     session.confinement.post { session.value.handleOutput(output) }
                 })
         }
+        // Respond last, so that the management API lists every connection whose client has received open-ok.
+        send([.bytes(response)])
         scheduleHeartbeat()
     }
 

@@ -64,7 +64,7 @@ def test_unknown_settings_share_one_warning_and_fail_in_strict_mode(tmp_path):
     file.write_text("offsets.topic.min.isr=1\nown.plug.in=secret\n")
     result = martlet("config", "check", file, "--changed", "-o", "json")
     assert result.returncode == 0 and result.stderr.count("unknown") == 1, result
-    assert "offsets.topic.min.isr, own.plug.in: unknown" in result.stderr and "secret" not in result.stdout
+    assert "unknown settings: offsets.topic.min.isr, own.plug.in;" in result.stderr and "secret" not in result.stdout
     values = {value["name"]: value["support"] for value in json.loads(result.stdout)["values"]}
     assert values["own.plug.in"] == "unknown"
     strict = martlet("config", "check", file, "--strict")

@@ -405,6 +405,19 @@ def test_search_filters_by_key_header_time_and_partition(shop):
     )
 
 
+def test_search_fetches_a_batch_once_although_it_spans_several_steps(make_broker):
+    broker = make_broker(SETTING)
+    run(broker, "topic", "create", "logs", "--partitions", "1")
+    producer = Producer({"bootstrap.servers": broker.address, "linger.ms": 60_000})
+    producer.list_topics("logs", timeout=60)
+    for number in range(4000):
+        producer.produce("logs", "the needle" if number == 2000 else "x" * 100)
+    assert producer.flush(60) == 0
+    assert run(broker, "topic", "grep", "logs", "the needle", "-f", "%o") == "2000"
+    metrics = send_request(admin_port(broker), "/metrics")[2]
+    assert int(re.search(rb'martlet_topic_sent_bytes_total\{topic="logs"\} (\d+)', metrics)[1]) < 500_000
+
+
 def test_search_fetches_only_matching_batches(make_broker):
     """The broker filters out the other batches."""
     broker = make_broker(SETTING)
@@ -632,7 +645,7 @@ def test_logged_in_users_have_only_their_own_permissions(auth_broker):
     page = send_request(port(auth_broker), "/console/access", {"Cookie": cookie})[2].decode()
     link = re.search(r'User:alice.*?delete topic orders.*?href="([^"]+)">Why\?', page, re.S)[1].replace("&amp;", "&")
     response = send_request(port(auth_broker), f"/console/{link}", {"Cookie": cookie})[2].decode()
-    assert "<strong>No:</strong> User:alice, delete topic orders" in response
+    assert "<strong>Denied:</strong> User:alice, delete topic orders" in response
 
 
 def test_login_has_no_open_redirect(auth_broker):

@@ -72,6 +72,11 @@ martlet.admin.listener=
         assert result.returncode == 0, (result, self.logs()[-3000:])
         return result.stdout
 
+    def wait_for_brokers(self):
+        # The health check covers only the brokers that have registered.
+        until(lambda: self.logs().count("RECOVERY to RUNNING") >= len(self.ports), 60)
+        self.run("cluster", "health", "--wait", "1m")
+
     def logs(self):
         return "".join((self.directory / f"{node}.log").read_text() for node in self.ports)
 
@@ -94,7 +99,7 @@ def cluster(request, tmp_path, certificates):  # noqa: F811
 
 @pytest.mark.release
 def test_every_client_authenticates_to_a_cluster_with_inter_node_oauth(cluster):
-    cluster.run("cluster", "health", "--wait", "1m")
+    cluster.wait_for_brokers()
     cluster.run("user", "create", "dora", "--password-file", "-", input="d")
     # librdkafka requests metadata over another user's connection, so each client uses its own topic.
     round_trips(cluster.address, Login("PLAIN", "alice", "a", trust=cluster.trust))
@@ -121,7 +126,7 @@ def test_every_client_authenticates_to_a_cluster_with_inter_node_oauth(cluster):
 
 @pytest.mark.parametrize("cluster", ["PLAINTEXT"], indirect=True)
 def test_lag_requests_use_inter_broker_rather_than_controller_credentials(cluster):
-    cluster.run("cluster", "health", "--wait", "1m")
+    cluster.wait_for_brokers()
     cluster.run("topic", "create", "t", "--partitions", "3", "-r", "1", "-c", "min.insync.replicas=1")
     for partition in range(3):
         cluster.run("produce", "t", "-p", str(partition), input="a\nb\n")
@@ -131,7 +136,7 @@ def test_lag_requests_use_inter_broker_rather_than_controller_credentials(cluste
 
 def test_password_rotation_while_a_client_is_producing(cluster):
     """The client is given the new password, and none of its requests fail."""
-    cluster.run("cluster", "health", "--wait", "1m")
+    cluster.wait_for_brokers()
     cluster.run("topic", "create", "t", "--partitions", "3")
     cluster.run("user", "create", "dora", "--password-file", "-", input="old")
     login = Login("SCRAM-SHA-256", "dora", "old", trust=cluster.trust)

@@ -89,7 +89,7 @@ def test_idle_unauthenticated_connection_is_closed(auth_broker):
     (["sasl.enabled.mechanisms=PLAIN", "listener.name.sasl_plaintext.plain.sasl.jaas.config=PlainLoginModule required user_a=b"],
      "must end with a semicolon"),
     (["sasl.enabled.mechanisms=PLAIN", "listener.name.sasl_plaintext.plain.sasl.jaas.config="
-      "org.apache.kafka.common.security.scram.ScramLoginModule required;"], "PLAIN needs PlainLoginModule"),
+      "org.apache.kafka.common.security.scram.ScramLoginModule required;"], "PLAIN requires PlainLoginModule"),
 ])
 def test_invalid_sasl_settings_prevent_startup(tmp_path, settings, reason):
     args = [flag for setting in settings for flag in ("--set", setting)]
@@ -141,7 +141,7 @@ def test_sasl_settings_can_be_added_after_formatting_storage(tmp_path, mechanism
     try:
         until(lambda: process.poll() is not None or "RECOVERY to RUNNING" in log.read_text())
         assert process.poll() is None, log.read_text()
-        assert log.read_text().count("offsets.topic.min.isr: unknown") == 1
+        assert log.read_text().count("unknown settings: offsets.topic.min.isr;") == 1
         round_trips(address, Login(mechanism, "alice", "alice-secret"))
     finally:
         process.kill()

@@ -329,7 +329,7 @@ def test_invalid_tiering_settings_explain_the_expected_values(broker):
     refused = martlet(broker, "topic", "create", "t", "-c", "remote.storage.enable=true", check=False)
     assert "remote.log.storage.system.enable=true on all nodes" in refused.stderr
     assert "it has no bucket" in martlet(broker, "topic", "restore", check=False).stderr
-    for settings, expected_text in [([], "needs rsm.config.storage.s3.bucket.name"), (["bucket.name=s3://segments"], "without s3://"),
+    for settings, expected_text in [([], "requires rsm.config.storage.s3.bucket.name"), (["bucket.name=s3://segments"], "without s3://"),
                             (["bucket.name=b", "endpoint.url=minio:9000"], "such as https://")]:
         flags = [word for setting in settings for word in ("--set", f"rsm.config.storage.s3.{setting}")]
         result = subprocess.run([BINARY, "config", "check", "--set", "remote.log.storage.system.enable=true", *flags],

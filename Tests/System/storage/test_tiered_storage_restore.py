@@ -111,7 +111,14 @@ def test_restore_validates_first_and_can_be_retried(make_tiered, store):
     new = make_tiered(store, *AUTHORIZER, directory="two")
     store.fault = lambda method, _: (403, "AccessDenied") if method == "PUT" else None
     assert restore(new, "--timeout", "3s", check=False).returncode != 0 and owner_token(store) == token
-    store.fault = lambda *_: None
+
+    def deny_writes_until_the_retry_reads_offsets(method, name):
+        """With earlier access, the broker could complete the first attempt by itself."""
+        if method == "GET" and "/offsets/" in name:
+            store.fault = lambda *_: None
+        return (403, "AccessDenied") if method == "PUT" else None
+
+    store.fault = deny_writes_until_the_retry_reads_offsets
     restore(new)
     assert read(new, "t") == list(range(400)) and group_offset(new) == 250 and "alice" in martlet(new, "acl", "list").stdout
 

@@ -377,11 +377,9 @@ struct ClusterRestore {
         do {
             while true {
                 let owner = try saved.text("owner") ?? ""
-                guard try !saved.ownerTokens().contains(owner) else { break }
-                guard SystemClock().now < deadline else {
-                    throw Failure("the brokers cannot write to it; see martlet cluster health")
-                }
+                guard try !saved.ownerTokens().contains(owner) else { return }
                 if exchange(&requested, with: owner) != owner { try appendOwnerToken(prefix + owner, saved: saved) }
+                guard SystemClock().now < deadline else { break }
                 saved.session.wait(.milliseconds(100))
             }
         } catch {
@@ -392,6 +390,13 @@ struct ClusterRestore {
                 """
             )
         }
+        throw Failure(
+            """
+            could not take ownership of the bucket: the brokers cannot write to it; see martlet cluster health
+            They keep trying. Restore their access and run this again; if this cluster owns the bucket by then, \
+            the restore is complete
+            """
+        )
     }
 
     private mutating func restoreOffsets() {

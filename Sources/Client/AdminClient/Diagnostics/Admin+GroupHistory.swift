@@ -55,6 +55,8 @@ package struct GroupHistory: Hashable, Sendable {
     /// The time since each partition's committed offset last changed. For a topic without commits, the time since
     /// members began reading it.
     package var timeSinceProgress: [TopicPartition: Duration] = [:]
+    /// The coordinator's clock when it responded. Older brokers do not report it.
+    package var time: Timestamp?
     package var problem: Problem?
 
     package init() {}
@@ -92,6 +94,7 @@ extension GroupHistory {
             let parts = DiagnosticRpc.fields(of: value)
             switch entry.name {
             case "group.type": type = value
+            case "group.time": time = Int64(value).map { Timestamp(milliseconds: $0) }
             case "group.state": state = value
             case "group.paused": isPaused = value == "true"
             case "group.problem": problem = Problem(reason: parts[0], remedy: parts.dropFirst().joined(separator: " "))

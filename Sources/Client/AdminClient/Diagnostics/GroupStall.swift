@@ -55,6 +55,8 @@ package struct GroupStall: Sendable {
     /// progress.
     package static func detect(_ lagging: [LaggingPartition], history: GroupHistory, now: Timestamp) -> [GroupStall] {
         guard !history.isPaused else { return [] }
+        // By the client's clock, latency and skew would shift the events relative to the last progress.
+        let now = history.time ?? now
         let departures = history.events.filter { $0.kind == "member-left" || $0.kind == "member-fenced" }
         let arrivals = Dictionary(
             history.events.filter { $0.kind == "member-joined" }.map { ($0.member, now - $0.time) }

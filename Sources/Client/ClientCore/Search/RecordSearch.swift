@@ -53,7 +53,7 @@ package struct RecordSearch: Sendable {
     package let filter: RecordFilter
     /// Keys and values in results are truncated to this size.
     private let maxFieldBytes: Int
-    package private(set) var unsearched: [UnsearchedRange]
+    private var scans: [PartitionScan]
     /// All records newer than this time have been searched. Nil if unknown or if the search is complete.
     package private(set) var reached: Timestamp?
 
@@ -61,8 +61,11 @@ package struct RecordSearch: Sendable {
         self.topic = topic
         self.filter = filter
         self.maxFieldBytes = maxFieldBytes
-        self.unsearched = unsearched.filter { $0.count > 0 }
+        scans = unsearched.filter { $0.count > 0 }.map(PartitionScan.init)
     }
+
+    /// The ranges from which a new search can resume this one.
+    package var unsearched: [UnsearchedRange] { scans.map(\.rest) }
 
     /// The number of unsearched offsets. After compaction, this may exceed the number of records.
     package var remaining: Int64 { unsearched.reduce(0) { $0 + $1.count } }
@@ -70,7 +73,7 @@ package struct RecordSearch: Sendable {
     /// Searches until there are `limit` results, or until `shouldStop` returns true. Returns the results, newest first.
     package mutating func advance(limit: Int, shouldStop: () -> Bool, read: Read) throws -> [FoundRecord] {
         var found: [FoundRecord] = []
-        var scans = unsearched.map(PartitionScan.init)
+        var scans = self.scans
         var size = filter.isEmpty ? Int64(limit) : RecordSearch.initialBlockSize
         var hasRead = false
         while found.count < limit {
@@ -90,11 +93,11 @@ package struct RecordSearch: Sendable {
                 size * 4, max(RecordSearch.initialBlockSize, RecordSearch.maxOffsetsPerRound / Int64(scans.count)))
         }
         reached = scans.filter { $0.start < $0.low }.compactMap(\.oldest).max()
-        unsearched = scans.map(\.rest).filter { $0.count > 0 }
+        self.scans = scans.filter { $0.rest.count > 0 }
         return found
     }
 
-    /// A partition's scan state during one call to `advance`.
+    /// A partition's scan state. It is kept between calls to `advance`, so that results are not fetched again.
     private struct PartitionScan {
         let partition: Int32
         let start: Offset
@@ -121,7 +124,7 @@ package struct RecordSearch: Sendable {
             return oldest > time
         }
 
-        /// The range for the next call to `advance`. Includes unreturned results, so that they are found again.
+        /// The range for a resumed search. Includes unreturned results, so that they are found again.
         var rest: UnsearchedRange {
             UnsearchedRange(partition: partition, start: start, end: results.last.map { $0.record.offset + 1 } ?? low)
         }

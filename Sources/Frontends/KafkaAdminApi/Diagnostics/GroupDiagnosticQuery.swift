@@ -2,6 +2,7 @@
 // resource type (Docs/decisions/0006). The resource name is the group ID. Response entries, with tab-separated fields:
 //
 // - `group.type`, `group.state`, `group.paused`, and `group.idle` (no member is assigned a partition)
+// - `group.time`: the coordinator's clock in epoch milliseconds
 // - `group.problem`: why a streams application is not running, and how to fix it
 // - `event.<ten-digit number>`: time in milliseconds, kind, member and reason
 // - `member.<id>`: milliseconds since the last heartbeat (-1 if unknown), session timeout in milliseconds, and whether
@@ -45,6 +46,7 @@ enum GroupDiagnosticQuery {
             ("group.type", explanation.type), ("group.state", explanation.state),
             ("group.paused", "\(explanation.isPaused)"),
             ("group.idle", "\(explanation.ownsNothing)"),
+            ("group.time", "\(explanation.time.milliseconds)"),
         ]
         if let problem = explanation.problem {
             entries.append(("group.problem", DiagnosticRpc.row([problem.reason, problem.remedy])))

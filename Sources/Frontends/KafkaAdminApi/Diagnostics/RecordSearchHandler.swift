@@ -130,7 +130,7 @@ private struct TextSearch: Sendable {
             for batch in batches where batch.header.baseOffset < limit {
                 firstTime = firstTime ?? batch.header.baseTimestamp
                 next = batch.header.nextOffset
-                guard hasMatch(batch) else { continue }
+                guard hasMatch(batch, in: searchRange) else { continue }
                 matchedBytes += batch.bytes.count
                 if let last = ranges.last, last.end == batch.header.baseOffset {
                     ranges[ranges.count - 1] = (last.start, next, last.bytes + batch.bytes.count)
@@ -146,11 +146,13 @@ private struct TextSearch: Sendable {
     }
 
     /// An unreadable batch counts as a match, so the client sees the error when it fetches the batch.
-    private func hasMatch(_ batch: RecordBatch) -> Bool {
+    private func hasMatch(_ batch: RecordBatch, in range: SearchRange) -> Bool {
         guard !batch.header.isControl else { return false }
         do {
             var reader = try RecordReader(batch, maxDecompressedBytes: TextSearch.maxDecompressedBytes)
-            while let record = try reader.next() { if filter.matches(record) { return true } }
+            while let record = try reader.next(), record.offset < range.end {
+                if record.offset >= range.start, filter.matches(record) { return true }
+            }
             return false
         } catch {
             return true

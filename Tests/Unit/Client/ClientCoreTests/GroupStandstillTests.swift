@@ -9,8 +9,11 @@ import Testing
     private let partition = TopicPartition("t", 0)
 
     /// Returns the causes at second 100, which is 60 seconds after the last progress.
-    private func causes(_ events: [(second: Int64, kind: String, member: String)]) -> [GroupStall.Cause] {
+    private func causes(_ events: [(second: Int64, kind: String, member: String)], skewMs: Int64? = nil) -> [GroupStall
+        .Cause]
+    {
         var history = GroupHistory()
+        if skewMs != nil { history.time = Timestamp(milliseconds: 100_000) }
         history.timeSinceProgress[partition] = .seconds(60)
         history.events = events.enumerated().map { index, event in
             GroupHistoryEvent(
@@ -18,7 +21,8 @@ import Testing
                 member: event.member, reason: "")
         }
         let unread = LaggingPartition(partition: partition, next: Offset(7), age: .seconds(90), owner: nil)
-        return GroupStall.detect([unread], history: history, now: Timestamp(milliseconds: 100_000)).map(\.cause)
+        return GroupStall.detect([unread], history: history, now: Timestamp(milliseconds: 100_000 + (skewMs ?? 0))).map(
+            \.cause)
     }
 
     @Test func `members that join and leave without progress are reported as failing`() {
@@ -31,6 +35,7 @@ import Testing
             ]
         }
         #expect(causes(visits) == [.departures(3)])
+        #expect(causes(visits, skewMs: 30_000) == [.departures(3)])
     }
 
     @Test func `the members of a group that was stopped have not failed`() {
