@@ -32,7 +32,7 @@ import Testing
     @Test func `reports whether a file becomes one record or one record per line`() throws {
         let path = try file("small.csv", Data("a,b\n1,2\n".utf8))
         let whole = try broker.martlet("produce", "t", path)
-        #expect(whole.errors.contains("1 record of 8 bytes from \(path) to t; use --lines"), "\(whole.errors)")
+        #expect(whole.errors.contains("1 record (8 bytes) from \(path) to t; use --lines"), "\(whole.errors)")
         #expect(try broker.martlet("produce", "t", "--lines", path).code == 0)
         #expect(try broker.martlet("produce", "t", "-", input: Data("x\ny".utf8)).code == 0)
         #expect(try values() == "=a,b\n1,2\n|=a,b|=1,2|=x\ny|")

@@ -45,10 +45,10 @@ import Testing
     }
 
     @Test(arguments: [
-        ("retention.ms=1GiB", "expected a time"), ("retention.bytes=1d", "expected a size"),
+        ("retention.ms=1GiB", "expected a duration"), ("retention.bytes=1d", "expected a size"),
         ("min.insync.replicas=2x", "without a unit"), ("flush.messages=1k", "without a unit"),
-        ("retention.ms=", "expected a time"),
-        ("max.message.bytes=3T", "2147483647"), ("retention.ms=-1d", "expected a time"),
+        ("retention.ms=", "expected a duration"),
+        ("max.message.bytes=3T", "2147483647"), ("retention.ms=-1d", "expected a duration"),
         ("retention.bytes=99999999999999T", "expected a size"),
         ("log.retention.ms=1d", "for topics use retention.ms"), ("retention.ms", "expected KEY=VALUE"),
         ("=1", "expected KEY=VALUE"),
@@ -153,9 +153,10 @@ import Testing
         #expect(try broker.martlet("topic", "trim-prefix", "t", "-p", "1", "--offset", "@-1h", "--execute").code == 0)
         #expect(try startOffsets("t", broker) == ["30", "0"])
         let saved = broker.directory.url.appendingPathComponent("offsets.csv")
-        try Data("readers,t,0,50\n".utf8).write(to: saved)
+        try Data("t,0,50\n".utf8).write(to: saved)
         let narrowed = try broker.martlet("topic", "delete-records", "--from-file", saved.path, "-p", "1", "--execute")
         #expect(narrowed.code == 2 && narrowed.errors.contains("--partitions"), "\(narrowed.errors)")
+        try Data("readers,t,0,50\n".utf8).write(to: saved)
         let groupOffsets = try broker.martlet("topic", "delete-records", "--from-file", saved.path, "--execute")
         #expect(
             groupOffsets.code == 2 && groupOffsets.errors.contains("group offsets, such as for 'readers'"),

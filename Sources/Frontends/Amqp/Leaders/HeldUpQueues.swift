@@ -76,7 +76,7 @@ final class HeldUpQueues {
     private func mayProceed(from limit: QueueLimit) -> Bool {
         let memory = engine.node.memory
         return switch limit {
-        case .unackedMemory: memory.allows(1, for: .unacked)
+        case .unackedMemory: memory.usedBytes(of: .unacked) < memory.limit(of: .unacked)
         case .deliveryMemory: memory.allows(1, for: .deliveries)
         case .deadLetterMemory: memory.allows(1, for: .deadLetters)
         case .priorityMemory: memory.allows(1, for: .priorityIndexes)

@@ -54,7 +54,7 @@ final class QueueLeaders {
     private var starvedRotation = 0
     let credit: DeliveryCredit
     let heldUp: HeldUpQueues
-    let chunkCache: ChunkCache
+    let readCache: QueueReadCache
     let ackFlushScheduler: AckFlushScheduler
 
     init(_ engine: AmqpEngine) {
@@ -62,7 +62,7 @@ final class QueueLeaders {
         ackFlushScheduler = AckFlushScheduler(engine)
         credit = DeliveryCredit(memory: engine.node.memory)
         heldUp = HeldUpQueues(engine)
-        chunkCache = ChunkCache(engine)
+        readCache = QueueReadCache(engine)
     }
 
     var hasWork: Bool { !due.isEmpty }
@@ -195,7 +195,7 @@ final class QueueLeaders {
     func closeAll() {
         for id in leaders.keys.sorted() { close(id) }
         ackFlushScheduler.close()
-        chunkCache.close()
+        readCache.close()
     }
 
     // MARK: Statistics

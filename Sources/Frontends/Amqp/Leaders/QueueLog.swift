@@ -1,5 +1,5 @@
 // The leader's access to the log of a queue or stream: appends batches with acks=all and reads messages through a small
-// cache of decoded chunks. Uncompressed in-memory data is read on the event loop, everything else on the thread pool.
+// cache of decoded chunks. Small uncompressed batches in memory are read on the event loop, others on the thread pool.
 // The queue is woken when such a read ends, and retries failed reads indefinitely.
 //
 // Owner: the queue loop.
@@ -15,7 +15,7 @@ import Records
 import ReplicaManagement
 
 final class QueueLog {
-    /// Cached chunks per log. `ChunkCache` limits the total over all logs.
+    /// Cached chunks per log. `QueueReadCache` limits the total over all logs.
     private static let maxChunks = (ofQueue: 3, ofStream: 4)
     /// Bytes per read. In-memory reads are cheap, so active queues divide `sharedReadBytes` among them. Streams use the
     /// maximum, because their consumers would evict each other's smaller chunks sooner.
@@ -29,7 +29,7 @@ final class QueueLog {
     /// Ordered from least to most recently used.
     private var chunks: [Chunk] = []
     private var isReading = false
-    /// Whether `ChunkCache` knows this log, and whether it was read since the last check.
+    /// Whether `QueueReadCache` knows this log, and whether it was read since the last check.
     var isInCache = false
     var wasUsed = false
     private var lastReadOffset: Int64 = -1
@@ -113,7 +113,7 @@ final class QueueLog {
         if offset == lastReadOffset + 1, !isStream,
             let index = chunks.firstIndex(where: { $0.range.upperBound == offset })
         {
-            engine.leaders.chunkCache.cachedBytes -= chunks.remove(at: index).byteCount
+            engine.leaders.readCache.cachedBytes -= chunks.remove(at: index).byteCount
         }
         guard let chunk = chunk(at: offset) else { return .pending }
         lastReadOffset = offset
@@ -138,25 +138,34 @@ final class QueueLog {
         guard !isReading else { return nil }
         let log = replica.log
         let range = Offset(offset)..<Offset(max(end, offset + 1))
-        let share = isStream ? .max : QueueLog.sharedReadBytes / max(1, engine.leaders.chunkCache.logCount)
+        let share = isStream ? .max : QueueLog.sharedReadBytes / max(1, engine.leaders.readCache.logCount)
         let size = min(max(share, QueueLog.readSizes.lowerBound), QueueLog.readSizes.upperBound)
-        if let chunk = try? Chunk(log, offsets: range, maxBytes: size, access: .memoryOnly) { return cache(chunk) }
-        isReading = true
-        engine.leaders.chunkCache.beginRead { [self] in
-            engine.context.runOnPool(
-                {
-                    Result {
-                        try Chunk(log, offsets: range, maxBytes: QueueLog.readSizes.upperBound, access: .mayBlock)
-                    }
-                },
-                completion: finishReading)
+        if let chunk = try? Chunk(log, offsets: range, maxBytes: size, size: .small, access: .memoryOnly) {
+            return cache(chunk)
         }
+        isReading = true
+        readOnPool(range, size: .small)
         return nil
     }
 
+    private func readOnPool(_ range: Range<Offset>, size: QueueReadCache.ReadSize) {
+        let cache = engine.leaders.readCache
+        cache.beginRead(size) { [self, log = replica.log] in
+            engine.context.runOnPool {
+                Result {
+                    try Chunk(
+                        log, offsets: range, maxBytes: QueueLog.readSizes.upperBound, size: size, access: .mayBlock)
+                }
+            } completion: { [self] result in
+                defer { cache.finishRead(size) }
+                guard !engine.isClosed else { return }
+                if case .failure(is Chunk.TooLarge) = result { return readOnPool(range, size: .large) }
+                finishReading(result)
+            }
+        }
+    }
+
     private func finishReading(_ result: Result<Chunk, any Error>) {
-        defer { engine.leaders.chunkCache.finishRead() }
-        guard !engine.isClosed else { return }
         let delay: Duration
         switch result {
         case .success(let chunk):
@@ -187,89 +196,21 @@ final class QueueLog {
     private func cache(_ chunk: Chunk) -> Chunk {
         unreadableSince = nil
         let maxCount = isStream ? QueueLog.maxChunks.ofStream : QueueLog.maxChunks.ofQueue
-        if chunks.count >= maxCount { engine.leaders.chunkCache.cachedBytes -= chunks.removeFirst().byteCount }
+        if chunks.count >= maxCount { engine.leaders.readCache.cachedBytes -= chunks.removeFirst().byteCount }
         chunks.append(chunk)
-        engine.leaders.chunkCache.cachedBytes += chunk.byteCount
+        engine.leaders.readCache.cachedBytes += chunk.byteCount
         wasUsed = true
         engine.work.spend(chunk.byteCount / 8192)
-        engine.leaders.chunkCache.didCache(in: self)
+        engine.leaders.readCache.didCache(in: self)
         return chunk
     }
 
     func evictAll() {
-        engine.leaders.chunkCache.cachedBytes -= exchange(&chunks, with: []).reduce(0) { $0 + $1.byteCount }
+        engine.leaders.readCache.cachedBytes -= exchange(&chunks, with: []).reduce(0) { $0 + $1.byteCount }
     }
 
     func close() {
         evictAll()
         if let growthWatch = growthWatch.take() { replica.unwatch(growthWatch) }
-    }
-}
-
-/// The decoded records of consecutive batches.
-final class Chunk: Sendable {
-    /// The decompression limit for a batch from a Kafka client.
-    private static let maxDecompressedBytes = 256 << 20
-
-    private struct NeedsThreadPool: Error {}
-
-    /// The offsets covered. Some may have no record, and therefore no message.
-    let range: Range<Int64>
-    let records: [Record]
-    let byteCount: Int
-
-    /// Reads starting at the batch that contains the first offset of `offsets`.
-    init(_ log: PartitionLog, offsets: Range<Offset>, maxBytes: Int, access: DiskAccess) throws {
-        let batches = try log.batches(
-            from: offsets.lowerBound, limit: offsets.upperBound, maxRecords: 1000, maxBytes: maxBytes, access: access)
-        log.unmapSegment(holding: offsets.lowerBound)
-        guard let first = batches.first?.header, let last = batches.last?.header else {
-            throw LogReadError.offsetOutOfRange
-        }
-        let aborted =
-            batches.contains(where: \.header.isTransactional)
-            ? try log.abortedTransactions(in: first.baseOffset..<last.nextOffset, mayWait: access == .mayBlock) : []
-        var records: [Record] = []
-        var count = 0
-        var end = last.nextOffset
-        for batch in batches where !batch.isSkipped(by: aborted) {
-            guard count < maxBytes else {
-                end = batch.header.baseOffset
-                break
-            }
-            let isCompressed = batch.header.compressionId != 0
-            guard !isCompressed || access == .mayBlock else { throw NeedsThreadPool() }
-            var reader = try RecordReader(try batch.read(), maxDecompressedBytes: Chunk.maxDecompressedBytes)
-            while let record = try reader.next() { records.append(isCompressed ? record.copied() : record) }
-            count += reader.decompressedBytes
-        }
-        range = min(first.baseOffset, offsets.lowerBound).rawValue..<end.rawValue
-        self.records = records
-        byteCount = count + records.count * MemoryLayout<Record>.stride
-    }
-
-    /// Decodes a batch that a broker built.
-    init(_ batch: RecordBatch) throws {
-        var reader = try RecordReader(batch, maxDecompressedBytes: batch.bytes.count)
-        var records: [Record] = []
-        while let record = try reader.next() { records.append(record) }
-        range = batch.header.baseOffset.rawValue..<batch.header.nextOffset.rawValue
-        self.records = records
-        byteCount = batch.bytes.count + records.count * MemoryLayout<Record>.stride
-    }
-
-    func record(at offset: Int64) -> Record? {
-        record(from: offset).flatMap { $0.offset.rawValue == offset ? $0 : nil }
-    }
-
-    /// The first record at or after `offset`.
-    func record(from offset: Int64) -> Record? {
-        var low = 0
-        var high = records.count
-        while low < high {
-            let middle = (low + high) / 2
-            if records[middle].offset.rawValue < offset { low = middle + 1 } else { high = middle }
-        }
-        return low < records.count ? records[low] : nil
     }
 }

@@ -71,7 +71,9 @@ extension WorkQueue {
     var acquisitionLimit: QueueLimit? {
         guard acquiredCount < store.maxAcquired else { return .storedState }
         guard acquiredCount >= WorkQueue.guaranteedUnacked else { return nil }
-        return memory.allows(WorkQueue.bytesPerUnacked, for: .unacked) ? nil : .unackedMemory
+        guard !memory.allows(WorkQueue.bytesPerUnacked, for: .unacked) else { return nil }
+        // Consumers drain the node, so they keep a quarter of their share when other uses have spent the budget.
+        return memory.usedBytes(of: .unacked) < memory.limit(of: .unacked) / 4 ? nil : .unackedMemory
     }
 
     /// The consumers eligible for deliveries. A quorum queue's single active consumer waits until the consumer it

@@ -50,7 +50,7 @@ import Testing
         for reason in reasons { expectReadable(DecodeError(reason, position: 17, path: "key").description) }
         #expect(
             DecodeError(.truncated(needed: 4, remaining: 2), position: 17, path: "key").description
-                == "4 bytes are needed and 2 are left, at byte 17 in key")
+                == "expected 4 bytes, but only 2 are left, at byte 17 in key")
     }
 
     @Test func `framing errors are readable`() {

@@ -45,7 +45,7 @@ import Testing
     }
 
     @Test func `all features are available on an up-to-date cluster, even with nodes down`() {
-        let nodes: [Int32: Int16?] = [1: 4, 2: 4, 3: 4]
+        let nodes: [Int32: Int16?] = [1: 5, 2: 5, 3: 5]
         let blocked = blockedFeatures(image(nodes, controllers: nodes, fenced: [2, 3]), voters: [1, 2, 3, 4])
         #expect(blocked == BlockedFeatures())
     }
@@ -63,11 +63,13 @@ import Testing
     @Test func `a feature is blocked by nodes below its level`() {
         let level3: [ClusterFeature] = [.objectStorage, .streamsGroups, .balance]
         let level4: [ClusterFeature] = [.queueRecovery, .bucketWriters]
+        let level5: [ClusterFeature] = [.largeQueues]
+        #expect(blockedFeatures(image([1: 5, 2: 4])).confirmed.map(\.feature) == level5)
         let blocked = blockedFeatures(image([1: 4, 2: 1]))
-        #expect(blocked.confirmed.map(\.feature) == [.delaysAndIds] + level3 + level4)
+        #expect(blocked.confirmed.map(\.feature) == [.delaysAndIds] + level3 + level4 + level5)
         #expect(blocked[.delaysAndIds]?.enablingCondition == "node 2 is upgraded")
-        #expect(blockedFeatures(image([1: 4, 2: 2])).confirmed.map(\.feature) == level3 + level4)
-        #expect(blockedFeatures(image([1: 4, 2: 3])).confirmed.map(\.feature) == level4)
+        #expect(blockedFeatures(image([1: 4, 2: 2])).confirmed.map(\.feature) == level3 + level4 + level5)
+        #expect(blockedFeatures(image([1: 4, 2: 3])).confirmed.map(\.feature) == level4 + level5)
     }
 
     @Test func `Apache Kafka voters block only features stored as settings`() {

@@ -72,14 +72,14 @@ import Testing
         let header = #"{"alg":"none"}"#
         let claims = #"{"sub":"carol"}"#
         #expect(throws: Never.self) { try JsonWebToken(token(header, claims)) }
-        #expect(throws: SecurityError("the token has 'sub' twice")) {
+        #expect(throws: SecurityError("the token has a duplicate 'sub' field")) {
             try JsonWebToken(token(header, #"{"sub":"carol","exp":1,"sub":"dave"}"#))
         }
         // The same key, written with a JSON escape.
-        #expect(throws: SecurityError("the token has 'sub' twice")) {
+        #expect(throws: SecurityError("the token has a duplicate 'sub' field")) {
             try JsonWebToken(token(header, #"{"sub":"carol","\u0073ub":"dave"}"#))
         }
-        #expect(throws: SecurityError("the token has 'alg' twice")) {
+        #expect(throws: SecurityError("the token has a duplicate 'alg' field")) {
             try JsonWebToken(token(#"{"alg":"none","alg":"RS256"}"#, claims))
         }
         #expect(throws: SecurityError.self) { try JsonWebToken(token(header, "[]")) }

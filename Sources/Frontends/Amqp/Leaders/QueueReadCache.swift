@@ -1,5 +1,8 @@
-// Limits the memory that all `QueueLog`s use for cached chunks and for reads in progress. The size of a batch is unknown
-// until it is read, so each read on the thread pool reserves enough for a large one.
+// Limits the memory that all `QueueLog`s use for cached chunks and for reads in progress.
+//
+// The size of a batch is unknown until it is read. A read on the thread pool therefore starts with a small allowance,
+// and is repeated with a large one if that is not enough. The two kinds wait separately, so that queues with large
+// messages do not delay the others.
 //
 // Owner: the queue loop.
 
@@ -7,16 +10,27 @@ import Basics
 import Environment
 import MetadataService
 
-final class ChunkCache {
-    private static let bytesPerRead = 16 << 20
+final class QueueReadCache {
+    /// The raw value is the memory that a read reserves.
+    enum ReadSize: Int {
+        case small = 524_288
+        case large = 16_777_216
+
+        /// This many reads may run even if the budget is spent.
+        fileprivate var guaranteedCount: Int { self == .small ? 8 : 1 }
+    }
+
+    private struct Reads {
+        var waiting: Deque<() -> Void> = []
+        var runningCount = 0
+    }
 
     private unowned let engine: AmqpEngine
     private let memory: MemoryBudget
     private let maxBytes: Int
     /// The logs that have used their caches in the last second, in eviction order.
     private var logs: Deque<QueueLog> = []
-    private var waitingReads: Deque<() -> Void> = []
-    private var readCount = 0
+    private var reads: [ReadSize: Reads] = [:]
     var cachedBytes = 0 {
         didSet { memory.reserve(cachedBytes - oldValue, for: .reads) }
     }
@@ -53,28 +67,29 @@ final class ChunkCache {
     }
 
     /// Runs `start` when memory is available. `finishRead` must follow.
-    func beginRead(_ start: @escaping () -> Void) {
-        waitingReads.append(start)
-        startReads()
+    func beginRead(_ size: ReadSize, start: @escaping () -> Void) {
+        reads[size, default: Reads()].waiting.append(start)
+        startReads(size)
     }
 
-    func finishRead() {
-        readCount -= 1
-        memory.release(ChunkCache.bytesPerRead, for: .reads)
-        startReads()
+    func finishRead(_ size: ReadSize) {
+        reads[size]?.runningCount -= 1
+        memory.release(size.rawValue, for: .reads)
+        startReads(size)
     }
 
-    private func startReads() {
-        while readCount == 0 || memory.allows(ChunkCache.bytesPerRead, for: .reads), let start = waitingReads.popFirst()
+    private func startReads(_ size: ReadSize) {
+        while reads[size]?.runningCount ?? 0 < size.guaranteedCount || memory.allows(size.rawValue, for: .reads),
+            let start = reads[size]?.waiting.popFirst()
         {
-            readCount += 1
-            memory.reserve(ChunkCache.bytesPerRead, for: .reads)
+            reads[size]?.runningCount += 1
+            memory.reserve(size.rawValue, for: .reads)
             start()
         }
     }
 
     func close() {
         logs = []
-        waitingReads = []
+        reads = [:]
     }
 }
