@@ -44,7 +44,8 @@ extension Broker {
         let configuredBytes = configuration[BrokerKeys.memoryBudgetBytes]
         // Temporary queues may use a third of the budget, so raising their limit raises the default.
         let third = max(environment.memoryBytes / 8, min(configuration[BrokerKeys.amqpQueuesMaxBytes], .max / 4))
-        let memory = MemoryBudget(limit: configuredBytes > 0 ? configuredBytes : 3 * third)
+        let memory = MemoryBudget(
+            limit: configuredBytes > 0 ? configuredBytes : 3 * third, isFixed: configuredBytes > 0)
         let opened = try OpenedDirectories(
             environment, node: configuration, memory: memory, logger: logger, progress: progress)
         let auditFile = AuditFile(environment, configuration: configuration, logger: logger)

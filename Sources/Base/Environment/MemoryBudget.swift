@@ -69,11 +69,29 @@ package final class MemoryBudget: Sendable {
     /// How long to wait before trying a refused reservation again.
     package static let retryDelay = Duration.milliseconds(10)
 
-    /// In bytes.
-    package let limit: Int
+    /// The estimated process and kernel memory of one partition replica, including a queue's state.
+    private static let bytesPerReplica = 24 << 10
+
+    private let baseLimit: Int
+    private let isFixed: Bool
+    private let currentLimit: Atomic<Int>
     private let usage = Mutex(Usage())
 
-    package init(limit: Int) { self.limit = limit }
+    /// Unless `isFixed`, `limit` is 3/8 of the node's memory, and follows the memory that replicas leave.
+    package init(limit: Int, isFixed: Bool = true) {
+        baseLimit = limit
+        self.isFixed = isFixed
+        currentLimit = Atomic(limit)
+    }
+
+    /// In bytes.
+    package var limit: Int { currentLimit.load(ordering: .relaxed) }
+
+    package func setReplicaCount(_ count: Int) {
+        guard !isFixed else { return }
+        let remaining = baseLimit - count * MemoryBudget.bytesPerReplica / 8 * 3
+        currentLimit.store(max(baseLimit / 3, remaining), ordering: .relaxed)
+    }
 
     /// The share beyond which `use` is refused even if the budget has space.
     package func limit(of use: Use) -> Int { limit / use.divisor }

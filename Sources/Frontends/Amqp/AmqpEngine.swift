@@ -101,7 +101,7 @@ final class AmqpEngine {
         lastSerial = max(0, node.wallClock.milliseconds) << 16
         let configuredBytes = node.configuration[BrokerKeys.amqpQueuesMaxBytes]
         let memory = node.environment.memoryBytes
-        let maxBytes = configuredBytes > 0 ? configuredBytes : node.memory.limit(of: .temporaryMessages)
+        let maxBytes = configuredBytes > 0 ? configuredBytes : nil
         temporaryQueueMemory = MessageMemory(max: maxBytes, budget: node.memory)
         transactionMemory = MessageMemory(max: maxBytes, budget: node.memory)
         messageMemory = MessageMemory(max: maxBytes, budget: node.memory)

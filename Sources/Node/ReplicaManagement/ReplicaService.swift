@@ -158,6 +158,7 @@ package final class ReplicaService: Sendable {
     private func applyOnPool(_ next: PendingView) {
         node.environment.pool.run {
             let before = self.view
+            defer { self.node.memory.setReplicaCount(self.local.state.withLock { $0.replicas.count }) }
             let view = self.local.apply(next.image ?? before.image, changedTopics: next.changedTopics, before: before)
             let observers = self.state.withLock { state in
                 precondition(state.isApplying && state.view === before, "metadata images must be applied one at a time")

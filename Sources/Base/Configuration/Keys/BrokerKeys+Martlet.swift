@@ -128,7 +128,10 @@ extension BrokerKeys {
             "The maximum time that messages from a fast AMQP publisher wait to be batched into one write and fsync.")
     package static let memoryBudgetBytes = Setting<Int>(
         "martlet.memory.budget.bytes", kind: .long, default: "0", range: .atLeast(0),
-        summary: "Memory for queues, delayed delivery, deduplication and the management API; 0 is 3/8 of the memory.")
+        summary: """
+            Memory for queues, delayed delivery, deduplication and the management API; 0 is 3/8 of the memory that \
+            partition replicas leave.
+            """)
     package static let amqpQueuesMaxBytes = Setting<Int>(
         "martlet.amqp.queues.max.bytes", kind: .long, default: "0", range: .atLeast(0),
         summary: "Memory for temporary queues, and again for AMQP transactions; 0 is a third of the memory budget.")

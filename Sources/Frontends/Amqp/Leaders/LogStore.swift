@@ -160,23 +160,26 @@ final class LogStore: QueueStore {
 
     // MARK: Messages
 
+    func firstId() -> Int64? {
+        guard let cursor, let oldest = cursor.firstReady else { return nil }
+        guard queue.settings.maxPriority > 0 else { return oldest }
+        guard readPriorities(upTo: min(end, oldest + LogStore.lookahead)) else { return nil }
+        while let retry = retrying.min, cursor.retryTime(of: retry.id) != retry.time {
+            retrying.minPop()
+            addToIndex(retry.id, level: retry.level)
+        }
+        index.removeStale(isReady: isReady)
+        // Each out-of-order delivery adds offset ranges (runs) to the stored share state. At their limit, fall back to
+        // offset order.
+        return index.first.flatMap { cursor.hasRunCapacity ? $0 : nil } ?? oldest
+    }
+
     /// The next ready message by priority, then offset. Offsets without a message, such as transaction markers, are
     /// acknowledged and skipped.
     func first() -> MessageLookup {
         guard let cursor else { return .none }
         for _ in 0..<LogStore.gapsPerIteration {
-            guard var offset = cursor.firstReady else { return .none }
-            if queue.settings.maxPriority > 0 {
-                guard readPriorities(upTo: min(end, offset + LogStore.lookahead)) else { return .pending }
-                while let retry = retrying.min, cursor.retryTime(of: retry.id) != retry.time {
-                    retrying.minPop()
-                    addToIndex(retry.id, level: retry.level)
-                }
-                index.removeStale(isReady: isReady)
-                // Each out-of-order delivery adds offset ranges (runs) to the stored share state. At their limit, fall
-                // back to offset order.
-                if let highest = index.first, cursor.hasRunCapacity { offset = highest }
-            }
+            guard let offset = firstId() else { return cursor.firstReady == nil ? .none : .pending }
             switch log.message(at: offset) {
             case .pending: return .pending
             case .found(var entry):

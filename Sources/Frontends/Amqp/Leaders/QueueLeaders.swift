@@ -244,7 +244,7 @@ final class QueueLeaders {
     /// The `timestamp` property of the next message, in seconds. Nil if it has none, or has not been read yet.
     func headTimestamp(of queue: QueueDefinition) -> Int? {
         guard let machine = machine(of: queue), machine.readyCount > 0 else { return nil }
-        return machine.waitingHead.timestamp
+        return machine.waitingHead?.timestamp
     }
 
     /// The fraction of recent time during which the consumers could take a new message immediately.

@@ -27,7 +27,6 @@ final class QueueReadCache {
 
     private unowned let engine: AmqpEngine
     private let memory: MemoryBudget
-    private let maxBytes: Int
     /// The logs that have used their caches in the last second, in eviction order.
     private var logs: Deque<QueueLog> = []
     private var reads: [ReadSize: Reads] = [:]
@@ -38,9 +37,9 @@ final class QueueReadCache {
     init(_ engine: AmqpEngine) {
         self.engine = engine
         memory = engine.node.memory
-        maxBytes = min(32 << 20, memory.limit(of: .reads) / 2)
     }
 
+    private var maxBytes: Int { min(32 << 20, memory.limit(of: .reads) / 2) }
     var logCount: Int { logs.count }
 
     /// Registers a log that has cached a chunk, and makes room by evicting other logs' chunks. Its own stay even if they

@@ -183,7 +183,7 @@ final class StreamLeader: QueueLeader {
             case .pending: return next
             case .none: break
             case .found(let entry):
-                guard credit.hasMemory(for: entry.message) else {
+                guard credit.hasMemory(for: entry.message.memoryBytes) else {
                     reachedLimit = .deliveryMemory
                     return next
                 }

@@ -31,8 +31,8 @@ package final class DeliveryCredit {
     }
 
     /// One large delivery is always allowed, because delivering may be the only way to free memory.
-    func hasMemory(for message: Message) -> Bool {
-        message.memoryBytes <= DeliveryCredit.step || memory.allows(message.memoryBytes, for: .deliveries)
+    func hasMemory(for bytes: Int) -> Bool {
+        bytes <= DeliveryCredit.step || memory.allows(bytes, for: .deliveries)
             || memory.usedBytes(of: .deliveries) == 0
     }
 

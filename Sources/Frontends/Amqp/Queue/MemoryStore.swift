@@ -70,6 +70,8 @@ package final class MemoryStore: QueueStore {
         index.insert(ref.id, level: settings.priorityLevel(of: ref.priority))
     }
 
+    package func firstId() -> Int64? { index.first }
+
     package func first() -> MessageLookup { index.first.map(acquiredMessage) ?? .none }
 
     package func acquiredMessage(_ id: Int64) -> MessageLookup { messages[id].map { .found($0.entry) } ?? .none }

@@ -6,17 +6,20 @@ package import Environment
 package final class MessageMemory {
     private static let minHeadroom = 16 << 20
 
-    let max: Int
+    private let configuredMax: Int?
     private let budget: MemoryBudget
     /// In bytes.
     var used = 0 {
         didSet { budget.reserve(used - oldValue, for: .temporaryMessages) }
     }
 
-    package init(max: Int, budget: MemoryBudget) {
-        self.max = max
+    /// Without `max`, the limit is this use's share of the budget.
+    package init(max: Int?, budget: MemoryBudget) {
+        configuredMax = max
         self.budget = budget
     }
+
+    var max: Int { configuredMax ?? budget.limit(of: .temporaryMessages) }
 
     /// A quarter of the limit is available even if other uses have spent the budget.
     var isExceeded: Bool { used > max || used > max / 4 && !budget.allows(1, for: .temporaryMessages) }

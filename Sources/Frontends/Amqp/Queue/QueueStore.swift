@@ -38,6 +38,8 @@ package protocol QueueStore: AnyObject {
 
     /// The next message to deliver.
     func first() -> MessageLookup
+    /// The ID that `first` would read. Nil if there is none, or it is not known yet.
+    func firstId() -> Int64?
     func acquiredMessage(_ id: Int64) -> MessageLookup
     func isReady(_ id: Int64) -> Bool
     /// Acquires messages that Kafka consumers or topic limits have discarded, for the dead-letter exchange.

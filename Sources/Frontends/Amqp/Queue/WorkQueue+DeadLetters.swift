@@ -60,6 +60,11 @@ extension WorkQueue {
             else {
                 return
             }
+            // Do not read a message that would have to wait.
+            guard memory.allows(1, for: .deadLetters) else {
+                reachedLimit = .deadLetterMemory
+                return
+            }
             switch store.acquiredMessage(pending.id) {
             case .pending: return
             case .none: finishDeadLetter(pending.id)

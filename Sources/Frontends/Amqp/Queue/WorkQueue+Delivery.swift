@@ -17,23 +17,41 @@ extension WorkQueue {
     private static let guaranteedUnacked = 100
     private static let maxFailedDeadLetters = 10_000
 
+    /// Enough of a message to decide that it must keep waiting. Reading the heads of thousands of queues after each
+    /// publish would thrash the read cache.
+    struct WaitingHead {
+        let id: Int64
+        let expiry: Timestamp?
+        let memoryBytes: Int
+        /// The `timestamp` property, for monitoring.
+        let timestamp: Int?
+    }
+
     /// Delivers to consumers with capacity, then applies the limits to the remaining messages.
     func dispatch() {
         isAwaitingReservation = false
         while remainingWork > 0 {
             let index = nextConsumerIndex()
+            if headKeepsWaiting(hasConsumer: index != nil) {
+                offeredEnd = store.end
+                return scheduleExpiry()
+            }
             switch head(awaitedBy: index.map { consumers[$0] }) {
             case .pending: return
             case .none:
                 offeredEnd = store.end
                 return consumerCapacity.set(!consumers.isEmpty, at: now)
             case .found(let entry):
-                guard let index, checkLimits(toDeliver: entry), store.mayDeliver() else {
+                guard let index, checkLimits(toDeliver: entry.message.memoryBytes), store.mayDeliver() else {
                     offeredEnd = store.end
                     consumerCapacity.set(false, at: now)
                     guard !(exceedsLengthLimit && drop(entry, reason: .maxLength)) else { continue }
-                    if waitingHead.id != entry.id { waitingHead = (entry.id, entry.message.timestampProperty) }
-                    return scheduleExpiry(of: entry)
+                    if waitingHead?.id != entry.id {
+                        waitingHead = WaitingHead(
+                            id: entry.id, expiry: expiry(of: entry), memoryBytes: entry.message.memoryBytes,
+                            timestamp: entry.message.timestampProperty)
+                    }
+                    return scheduleExpiry()
                 }
                 let consumer = consumers[index]
                 isAwaitingReservation = !reserveDelivery(entry)
@@ -47,6 +65,16 @@ extension WorkQueue {
         }
     }
 
+    private func headKeepsWaiting(hasConsumer: Bool) -> Bool {
+        guard let head = waitingHead, requeuedAtBack.isEmpty else { return false }
+        guard store.firstId() == head.id else {
+            waitingHead = nil
+            return false
+        }
+        if let expiry = head.expiry, expiry <= moment.wallClock { return false }
+        return !(hasConsumer && checkLimits(toDeliver: head.memoryBytes)) && !exceedsLengthLimit
+    }
+
     /// Extends the delivery reservation if needed, and returns whether it already covers the message. If not, the queue
     /// is woken once it does. Always false during a leadership handover.
     func reserveDelivery(_ entry: QueuedMessage) -> Bool {
@@ -54,8 +82,8 @@ extension WorkQueue {
     }
 
     /// Returns false, and sets `reachedLimit`, if a limit forbids the delivery.
-    func checkLimits(toDeliver entry: QueuedMessage) -> Bool {
-        guard let limit = acquisitionLimit ?? (credit.hasMemory(for: entry.message) ? nil : .deliveryMemory) else {
+    func checkLimits(toDeliver memoryBytes: Int) -> Bool {
+        guard let limit = acquisitionLimit ?? (credit.hasMemory(for: memoryBytes) ? nil : .deliveryMemory) else {
             return true
         }
         reachedLimit = limit
@@ -153,8 +181,8 @@ extension WorkQueue {
             && moment.wallClock.milliseconds - entry.arrival.milliseconds < WorkQueue.writeGraceMilliseconds
     }
 
-    private func scheduleExpiry(of entry: QueuedMessage) {
-        guard let time = expiry(of: entry) else { return }
+    private func scheduleExpiry() {
+        guard let time = waitingHead?.expiry else { return }
         // Cap the delay, because the wall clock may jump.
         wake(at: now + .milliseconds(min(max(time.milliseconds - moment.wallClock.milliseconds, 1), 60_000)))
     }

@@ -50,7 +50,7 @@ extension WorkQueue {
             return true
         case .consume(let options):
             // Clients expect ready messages immediately after consume-ok.
-            if case .found(let entry) = store.first(), !reserveDelivery(entry) { return false }
+            if consumers.isEmpty, case .found(let entry) = store.first(), !reserveDelivery(entry) { return false }
             reply.response = subscribe(options, of: broker)
         case .get:
             guard let response = get(for: broker) else { return false }
@@ -71,7 +71,7 @@ extension WorkQueue {
         case .found(let entry):
             // The memory of a large response is counted only once it reaches its connection.
             guard remainingWork > 0 || entry.message.workUnits == 1 || !consumers.isEmpty else { return nil }
-            guard checkLimits(toDeliver: entry) else {
+            guard checkLimits(toDeliver: entry.message.memoryBytes) else {
                 if reachedLimit == .deliveryMemory { return nil }
                 break
             }

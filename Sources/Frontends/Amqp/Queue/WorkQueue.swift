@@ -33,7 +33,9 @@ package final class WorkQueue {
         let consumer: Int64
     }
 
-    package var settings: QueueSettings
+    package var settings: QueueSettings {
+        didSet { waitingHead = nil }
+    }
     package let attachedBrokers = AttachedBrokers()
     let name: ShortString
     let store: any QueueStore
@@ -75,8 +77,8 @@ package final class WorkQueue {
     var flushes = FlushState()
     var deadLetters = DeadLetterState()
     var usage: UsageState
-    /// The last message that had to wait at the head, and its `timestamp` property, for monitoring.
-    var waitingHead: (id: Int64, timestamp: Int?) = (-1, nil)
+    /// The last message that had to wait at the head.
+    var waitingHead: WaitingHead?
     var consumerCapacity = TimeShare()
     private var reservedBytes = 0
 

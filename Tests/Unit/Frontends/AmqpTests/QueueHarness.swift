@@ -48,6 +48,7 @@ final class FakeDurableStore: QueueStore {
     var readyCount: Int { messages.readyCount }
     var end: Int64 { messages.end }
     func readyByteCount(exactAbove threshold: Int) -> Int? { messages.readyByteCount(exactAbove: threshold) }
+    func firstId() -> Int64? { messages.firstId() }
     func first() -> MessageLookup { messages.first() }
     func acquiredMessage(_ id: Int64) -> MessageLookup { messages.acquiredMessage(id) }
     func isReady(_ id: Int64) -> Bool { messages.isReady(id) }
