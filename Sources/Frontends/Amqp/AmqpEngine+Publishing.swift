@@ -8,18 +8,16 @@ import Environment
 import MetadataService
 
 extension AmqpEngine {
-    /// The estimated memory of a message's entry and callback in one `QueueAppender`.
-    private static let bytesPerCopy = 160
-
-    /// Copies for temporary queues count more, so that few are in transit when those queues fill up.
-    private func copyBytes(of message: Message, in queue: QueueDefinition) -> Int {
-        queue.temporaryHome == nil ? AmqpEngine.bytesPerCopy : min(message.memoryBytes, 4096)
-    }
+    /// The estimated memory of a message's entry in one `QueueAppender`, and of a callback of its own.
+    private static let bytesPerCopy = 48
+    private static let bytesPerCallback = 80
 
     /// Whether the message may be published now. Otherwise the caller tries again after `MemoryBudget.retryDelay`.
-    /// Each queue may always have one copy pending, so that an unavailable queue does not stop other fanouts.
+    /// Each queue may always have one copy pending, so that an unavailable queue does not stop other fanouts. Half of the
+    /// share is guaranteed, because a narrow window makes every queue sync a few messages at a time.
     func hasMemory(toPublishTo queues: [QueueDefinition]) -> Bool {
         queues.count <= 1 || node.memory.allows(queues.count * AmqpEngine.bytesPerCopy, for: .publishes)
+            || node.memory.usedBytes(of: .publishes) < node.memory.limit(of: .publishes) / 2
             || queues.allSatisfy { !queueHandle(of: $0).hasPendingPublishes }
     }
 
@@ -36,20 +34,36 @@ extension AmqpEngine {
             return queueHandle(of: queue).publish(message, mayLinger: mayLinger, completion: completion)
         }
         var worst = PublishOutcome.stored
-        let finish = { (target: Uuid, outcome: PublishOutcome) in
-            onEach?(target, outcome)
+        let finish = { (outcome: PublishOutcome) in
             remaining -= 1
             worst = max(worst, outcome)
             if remaining == 0 { completion(worst) }
         }
-        for delay in route.delays { delayed.add(message, delay: delay) { finish(delay.exchange.id, $0) } }
-        for queue in route.queues {
-            let bytes = copyBytes(of: message, in: queue)
-            node.memory.reserve(bytes, for: .publishes)
-            queueHandle(of: queue).publish(message, mayLinger: mayLinger) { [memory = node.memory] outcome in
-                memory.release(bytes, for: .publishes)
-                finish(queue.id, outcome)
+        for delay in route.delays {
+            delayed.add(message, delay: delay) { outcome in
+                onEach?(delay.exchange.id, outcome)
+                finish(outcome)
             }
+        }
+        // Copies for temporary queues count more, so that few are in transit when those queues fill up.
+        let bytes =
+            route.queues.contains { $0.temporaryHome != nil }
+            ? min(message.memoryBytes, 4096)
+            : AmqpEngine.bytesPerCopy + (onEach == nil ? 0 : AmqpEngine.bytesPerCallback)
+        node.memory.reserve(bytes * route.queues.count, for: .publishes)
+        let finishCopy = { [memory = node.memory] (outcome: PublishOutcome) in
+            memory.release(bytes, for: .publishes)
+            finish(outcome)
+        }
+        for queue in route.queues {
+            var callback = finishCopy
+            if let onEach {
+                callback = { outcome in
+                    onEach(queue.id, outcome)
+                    finishCopy(outcome)
+                }
+            }
+            queueHandle(of: queue).publish(message, mayLinger: mayLinger, completion: callback)
         }
     }
 

@@ -30,7 +30,11 @@ final class QueueAppender {
     /// The fixed cost of a batch, in `WorkMeter` units.
     private static let workPerBatch = 10
 
-    private typealias Item = (message: Message, completion: (PublishOutcome) -> Void)
+    /// Not a tuple, because a generic collection would wrap a tuple's closure in a new allocation.
+    private struct Item {
+        let message: Message
+        let completion: (PublishOutcome) -> Void
+    }
 
     private struct InFlightBatch {
         let number: Int64
@@ -66,7 +70,7 @@ final class QueueAppender {
 
     func add(_ message: Message, completion: @escaping (PublishOutcome) -> Void) {
         if !hasMessages { lastProgress = engine.loop.now }
-        waiting.append((message, completion))
+        waiting.append(Item(message: message, completion: completion))
         addedCount += 1
     }
 
