@@ -15,9 +15,9 @@ from harness import FULL, free_port, until
 from management import request
 from memory_cgroup import LimitedBroker, memory_cgroup
 
-pytestmark = pytest.mark.production_build
+pytestmark = [pytest.mark.production_build, pytest.mark.skipif(not FULL, reason="takes eight minutes: run `make check`")]
 
-SECONDS = 300 if FULL else 30
+SECONDS = 300
 # The time allowed for publishing the backlog that expires while the node is down.
 FILL_SECONDS = 5
 # The default request.timeout.ms of Kafka clients.
