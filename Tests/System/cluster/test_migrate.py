@@ -56,7 +56,8 @@ def test_new_nodes_take_over_a_running_cluster(tmp_path):
             process = subprocess.Popen([str(BINARY), "broker", str(file)], stderr=open(directory / "log", "wb"))
             (directory / "pid").write_text(f"{process.pid}\n")
             processes.append(process)
-        result = run("migrate", tmp_path, brokers, tmp_path, page="Docs/guides/migrate-from-kafka.md", before=BEFORE.format(controllers=controllers),
+        result = run("migrate", tmp_path, brokers, tmp_path, page="Docs/guides/migrate-from-kafka.md",
+                     before=BEFORE.format(controllers=controllers),
                    after=AFTER)
         assert "readers" in result.stdout
         assert [process.wait(timeout=60) for process in processes] == [0, 0, 0]

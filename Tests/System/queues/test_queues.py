@@ -164,7 +164,8 @@ def test_skipped_and_discarded_records_are_reported(node):
 
 
 def test_documented_python_worker_consumes_from_a_queue(node):
-    program = (ROOT / "Docs/guides/work-queues.md").read_text().split("```python\n")[1].split("```")[0].replace("localhost:9092", node.address)
+    page = (ROOT / "Docs/guides/work-queues.md").read_text()
+    program = page.split("```python\n")[1].split("```")[0].replace("localhost:9092", node.address)
     martlet(node, "queue", "create", "jobs")
     martlet(node, "queue", "publish", "jobs", input="first\n")
     with subprocess.Popen([sys.executable, "-u", "-c", program], stdout=subprocess.PIPE, text=True) as worker:

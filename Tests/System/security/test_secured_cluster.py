@@ -18,7 +18,8 @@ NODES = (1, 2, 3)
 def steps():
     """Returns each documented step's settings and the commands that follow them."""
     found = []
-    for kind, block in re.findall(r"^ *```(properties|sh) cluster\n(.*?)```", (ROOT / "Docs/operations/security.md").read_text(), re.S | re.M):
+    page = (ROOT / "Docs/operations/security.md").read_text()
+    for kind, block in re.findall(r"^ *```(properties|sh) cluster\n(.*?)```", page, re.S | re.M):
         if kind == "sh":
             found[-1][1] = block
         else:

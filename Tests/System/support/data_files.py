@@ -1,4 +1,4 @@
-"""Parses the files in a data directory. Written from Docs/reference/storage-format.md alone, as an independent check of that page."""
+"""Parses the files in a data directory. Written from Docs/reference/storage-format.md alone, to check that page."""
 import base64
 import dataclasses
 import gzip
