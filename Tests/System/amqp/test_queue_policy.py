@@ -179,3 +179,13 @@ def test_byte_limit_excludes_messages_that_kafka_consumers_have_taken(node):
     assert martlet(node, "queue", "get", "jobs", "-n", "2").stdout == "a\nb\n"
     assert all(map(amqp.send, "de"))
     assert drain(amqp.channel, "jobs") == ["c", "d", "e"]
+
+
+def test_messages_in_retry_backoff_do_not_displace_ready_ones(node):
+    create(node, "argument", {"max-length": 2})
+    martlet(node, "group", "set", "queue.jobs", "martlet.share.retry.delays=1h")
+    amqp = AmqpClient(node)
+    for body in "ab":
+        assert amqp.send(body) and amqp.receive("RELEASE") == [body]
+    assert all(map(amqp.send, "cd"))
+    assert drain(amqp.channel, "jobs") == ["c", "d"]

@@ -121,7 +121,7 @@ final class LogStore: QueueStore {
         guard count(from: \.end, upTo: end) else { return nil }
         repeat {
             guard count(from: \.recounting.next, upTo: size.recounting.end) else { return nil }
-        } while size.recountNextBlock(waitingCount: size.bytes > threshold ? cursor.waitingCount : .max)
+        } while size.recountNextBlock(waitingCount: size.bytes > threshold ? cursor.minWaitingCount : .max)
         return size.bytes
     }
 

@@ -219,7 +219,7 @@ final class DelayedFanout {
         progress.pendingPublishes += remaining
         for index in selected {
             engine.publish(messages[index], to: [queue]) { [progress] outcome in
-                if outcome == .rejected, !queue.settings.rejectsWhenFull {
+                if outcome == .failed || outcome == .rejected && !queue.settings.rejectsWhenFull {
                     progress.rejectedMessages[queue.id, default: []].insert(index)
                     isStored = false
                 }

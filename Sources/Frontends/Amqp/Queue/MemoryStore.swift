@@ -49,7 +49,8 @@ package final class MemoryStore: QueueStore {
     /// limit. Dead letters cannot be blocked, so a full queue rejects them.
     package func append(_ batch: ByteSlice, at time: Timestamp) -> QueueAppendResult {
         let arrivals = records(of: batch)
-        if memoryBytes > memory.max / 16, memory.used - memory.max > memory.max / 8 {
+        let isOverShare = memoryBytes > memory.max / 16 && memory.used - memory.max > memory.max / 8
+        if isOverShare || memory.isExhausted && memoryBytes > 0 {
             let published = arrivals.indices.filter { !Message.of(arrivals[$0], in: name).isDeadLetter }
             if published.count < arrivals.count { return .full(fittingIndices: published) }
         }

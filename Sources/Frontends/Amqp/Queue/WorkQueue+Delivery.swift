@@ -187,7 +187,8 @@ extension WorkQueue {
         wake(at: now + .milliseconds(min(max(time.milliseconds - moment.wallClock.milliseconds, 1), 60_000)))
     }
 
-    /// Whether drop-head must discard the next message, regardless of its priority.
+    /// Whether drop-head must discard the next message, regardless of its priority. Messages in retry backoff count
+    /// toward the byte limit only.
     private var exceedsLengthLimit: Bool {
         settings.overflow == .dropHead
             && (settings.maxLength < .max && store.hasMoreReady(than: settings.maxLength - requeuedAtBack.count)

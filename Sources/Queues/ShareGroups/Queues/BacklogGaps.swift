@@ -24,8 +24,8 @@ final class BacklogGaps {
     private unowned let partition: SharePartitionLeader
     private let budget: MemoryBudget
     let isReadCommitted: Bool
-    /// Whether the scan covers the records that other leaders or an earlier process appended.
-    let scansInheritedRecords: Bool
+    /// Set if messages are dropped by this count. The scan then skips nothing, even if memory is short.
+    let isExact: Bool
     private let inheritedEnd: Offset
     /// The gaps that count as waiting records, ascending.
     private var ranges: Deque<Range<Int64>> = []
@@ -35,9 +35,10 @@ final class BacklogGaps {
     /// Set during a step on the thread pool, and until the retry of a failed one.
     private var isScanning = false
 
-    init(_ partition: SharePartitionLeader, scansInheritedRecords: Bool) {
+    /// Inherited records are those that other leaders or an earlier process appended.
+    init(_ partition: SharePartitionLeader, scansInheritedRecords: Bool, isExact: Bool) {
+        self.isExact = isExact
         self.partition = partition
-        self.scansInheritedRecords = scansInheritedRecords
         budget = partition.context.node.memory
         isReadCommitted = partition.group.settings.isReadCommitted
         inheritedEnd =
@@ -119,7 +120,7 @@ final class BacklogGaps {
     /// Leaves half of the memory for queue indexes to priorities. A record limit must be exact, and itself bounds the
     /// number of gaps.
     private func hasMemory() -> Bool {
-        if ranges.count < 64 || partition.queue.maxRecords != nil
+        if ranges.count < 64 || isExact || partition.queue.maxRecords != nil
             || budget.usedBytes(of: .priorityIndexes) < budget.limit(of: .priorityIndexes) / 2
         {
             return true

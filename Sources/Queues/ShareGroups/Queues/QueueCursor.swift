@@ -61,9 +61,11 @@ package final class QueueCursor {
     /// The end offset of the deliverable records.
     package var end: Int64 { partition.readableEnd.rawValue }
     package var readyCount: Int { partition.readyCount }
-    package func hasMoreReady(than limit: Int) -> Bool { partition.excess(over: limit) > 0 }
-    /// A waiting record is ready or in retry backoff.
-    package var waitingCount: Int { partition.waitingCount }
+    package func hasMoreReady(than limit: Int) -> Bool {
+        partition.excess(over: limit) > partition.window.counts.delayed
+    }
+    /// A waiting record is ready or in retry backoff. This count is never too high.
+    package var minWaitingCount: Int { Int(partition.excess(over: 0)) }
     package var firstWaiting: Int64? {
         let first = partition.window.runs.first(.available)?.first ?? partition.window.endOffset
         return first < end ? first : nil

@@ -39,10 +39,10 @@ extension SharePartitionLeader {
     /// unless `isExact` is set, that happens only where delays or deduplication are in use.
     private func updatedGaps(isExact: Bool = false) -> BacklogGaps? {
         guard isActive, retention != nil else { return nil }
-        if gaps?.isReadCommitted != group.settings.isReadCommitted || (isExact && gaps?.scansInheritedRecords == false)
-        {
+        if gaps?.isReadCommitted != group.settings.isReadCommitted || (isExact && gaps?.isExact == false) {
             let deduplicates = context.view.topic(key.topicId)?.configuration.dedupWindowMilliseconds ?? 0 > 0
-            gaps = BacklogGaps(self, scansInheritedRecords: isExact || deduplicates || context.hasSeenDelayTopic)
+            gaps = BacklogGaps(
+                self, scansInheritedRecords: isExact || deduplicates || context.hasSeenDelayTopic, isExact: isExact)
         }
         gaps?.update()
         return gaps
