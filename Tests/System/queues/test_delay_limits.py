@@ -103,7 +103,7 @@ def test_delayed_messages_wait_for_temporary_queues_that_are_out_of_memory(make_
     for queue in queues:
         channel.queue_bind(queue, "later")
     publish_delayed(channel, "later", bytes(2 << 20))
-    until(lambda: "rejected AMQP messages" in node.log.read_text())
+    until(lambda: "cannot deliver delayed records" in node.log.read_text())
     got = []
     until(lambda: got.extend(queue for queue in queues for _ in drain(channel, queue)) or len(got) >= 12)
     until(lambda: waiting(node) == [])
