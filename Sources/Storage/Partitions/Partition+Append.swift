@@ -199,9 +199,6 @@ extension Partition {
     ) -> Bool {
         do {
             try log.write(&plan)
-            for index in requests.indices where requests[index].batch.header.leavesOffsetGaps {
-                gapsEnd.store(plan.endOffset.rawValue, ordering: .releasing)
-            }
             return true
         } catch {
             log.rollBack(plan)
@@ -212,14 +209,19 @@ extension Partition {
         }
     }
 
+    /// Notes how far the log has TTL headers and offset gaps. Must run before the batch is published.
     @inline(never)
-    private func recordTtlHeader(in plan: PartitionLog.AppendPlan) {
-        ttlEnd.store(plan.endOffset.rawValue, ordering: .releasing)
+    private func recordTraits(of batch: RecordBatch, in plan: PartitionLog.AppendPlan) {
+        if batch.hasTtl { ttlEnd.store(plan.endOffset.rawValue, ordering: .releasing) }
+        if batch.header.leavesOffsetGaps { gapsEnd.store(plan.endOffset.rawValue, ordering: .releasing) }
     }
 
     /// Makes the written batches visible, wakes follower fetches, and completes or parks each request.
     private func publish(_ plan: PartitionLog.AppendPlan, for requests: [AppendRequest], on loop: any EventLoop) {
-        for index in 0..<requests.count where requests[index].batch.hasTtl { recordTtlHeader(in: plan) }
+        for index in 0..<requests.count
+        where requests[index].batch.hasTtl || requests[index].batch.header.leavesOffsetGaps {
+            recordTraits(of: requests[index].batch, in: plan)
+        }
         log.publish(plan)
         if plan.hasSkippedBatches { directory.releaseSpace(requests.byteCount - plan.byteCount) }
         traffic.recordAppend(plan.byteCount, records: Int(plan.endOffset - plan.firstOffset), appends: requests.count)
