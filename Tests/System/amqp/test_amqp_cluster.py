@@ -555,13 +555,18 @@ def test_a_policy_removal_waits_for_a_lagging_broker(cluster):
         removal.result(60)
 
 
-def test_a_standby_share_consumer_waits_for_the_active_consumer_after_a_leader_move(cluster):
-    home = next(node for node in cluster.nodes if not node.is_quorum_leader())
-    old, new = (node for node in cluster.nodes if node is not home)
+def test_a_standby_share_consumer_waits_for_the_active_consumer_after_a_leader_move(tmp_path, request):
+    cluster = AmqpCluster(tmp_path, has_links=True)
+    request.addfinalizer(cluster.end)
+    request.addfinalizer(cluster.close_connections)
+    cluster.restart_stopped_nodes()
+    home, old, new = cluster.nodes
 
-    def assign(*nodes):
-        replicas = ",".join(str(node.number) for node in nodes)
-        martlet(old, "cluster", "reassign", "--assign", f"queue.ordered:0={replicas}", "--execute")
+    def assign(topic, *nodes):
+        numbers = [node.number for node in nodes]
+        moves = [f"--assign={topic}:{index}={numbers[0]},{numbers[1]}" for index in range(len(described([old], topic)))]
+        martlet(old, "cluster", "reassign", *moves, "--execute")
+        until(lambda: all(partition.replicas == numbers for partition in described([old], topic).values()))
 
     def elect(node):
         admin = AdminClient({"bootstrap.servers": old.address, "log_level": 0})
@@ -569,9 +574,8 @@ def test_a_standby_share_consumer_waits_for_the_active_consumer_after_a_leader_m
         until(lambda: described([node], "queue.ordered")[0].leader == node.number)
 
     martlet(old, "queue", "create", "ordered", "--single-active")
-    assign(old, new, home)
+    assign("queue.ordered", old, new)
     elect(old)
-    assign(new, old, home)
     active, held = cluster.channel(home), []
     active.basic_qos(prefetch_count=2)
     active.basic_consume("ordered", lambda *delivery: held.append(delivery))
@@ -585,12 +589,14 @@ def test_a_standby_share_consumer_waits_for_the_active_consumer_after_a_leader_m
         return active.queue_declare("ordered", passive=True).method.consumer_count == 2
 
     until(is_standby_counted)
-    pause(home.process)
-    try:
-        elect(new)
-        received = [body for _ in range(20) for body in standby.receive("ACCEPT")]
-        is_fenced = home.number not in live(old.address)
-    finally:
-        resume_process(home.process)
-    assert not received or is_fenced
+    # The share group must not depend on the broker that is cut off.
+    for topic in ("__consumer_offsets", "__share_group_state"):
+        assign(topic, old, home)
+    cluster.links[new.number - 1]["broker"].cut()
+    reattach_deadline = time.monotonic() + 5  # Then the new leader stops waiting for the active consumer's broker.
+    assign("queue.ordered", new, old)
+    elect(new)
+    for _ in range(25):
+        assert standby.receive("ACCEPT") == [] or time.monotonic() > reattach_deadline
+    cluster.heal(new)
     standby.close()

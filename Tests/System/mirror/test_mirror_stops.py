@@ -266,13 +266,13 @@ def test_an_accepted_stale_copy_of_a_live_topic_is_not_stopped_again(make_broker
     source = make_broker(*SETTINGS, QUICK_CLEANER)
     create_compacted_topic(source, "t", delete_retention_ms=1)
     write_keys(source, "t", ("a", 0))
-    mirror = Mirror(target).create(source, "t", "--throttle", "150K").wait_until_caught_up("t")
+    mirror = Mirror(target).create(source, "t", "--throttle", "2M").wait_until_caught_up("t")
     mirror.run("pause")
     writer, numbers = producer(source, batch_num_messages=1), itertools.count()
 
     def write():
         """Writes a record that stays, and two of which compaction removes one."""
-        send(writer, "t", ["x" * 50_000], key=str(next(numbers)))
+        send(writer, "t", ["x" * 400_000], key=str(next(numbers)))
         send(writer, "t", [0, 1], key="b")
 
     for _ in range(10):
@@ -281,10 +281,11 @@ def test_an_accepted_stale_copy_of_a_live_topic_is_not_stopped_again(make_broker
     mirror.run("resume")
     mirror.wait_for_state("t", "stale")
     mirror.run("resume", "t", "--skip")
-    until(lambda: offset_range(target, "t")[1] > 1)
-    for _ in range(10):
-        write()
-    until(lambda: offset_range(target, "t")[1] > 36 or mirror.partitions("t")[0]["state"] == "stale")
+    # The copy passes several earlier ends of the source, and stays behind.
+    for copied in (1, 31, 46, 61):
+        until(lambda copied=copied: offset_range(target, "t")[1] > copied or mirror.partitions("t")[0]["state"] == "stale")
+        for _ in range(5):
+            write()
     mirror.run("resume", "--throttle", "100M")
     mirror.wait_until_caught_up()
 
