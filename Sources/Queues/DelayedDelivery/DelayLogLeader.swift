@@ -79,6 +79,11 @@ final class DelayLogLeader {
         wake()
     }
 
+    func checkSpace(for byteCount: Int) -> DelayReply {
+        guard replica.leader?.hasEnoughInSync == true else { return .retry }
+        return replica.directory.hasSpace(for: byteCount) ? .done : .refused
+    }
+
     /// Calls back with true once the state is loaded and fully committed. Reports false after 20 seconds, if the state
     /// is dropped, or if 100 callbacks are already waiting.
     func whenReady(_ query: @escaping (Bool) -> Void) {

@@ -1,7 +1,7 @@
 // Inter-broker requests about delayed records, which wait in a delay log (an internal partition) until they are due at
 // their target partition or AMQP exchange. `PeerRpc` carries the requests.
 //
-//     kind (1) | target (20) | metadata offset (8) | time (8) | record batch
+//     kind (1) | target (20) | metadata offset (8) | time (8) | record batch, or byte count (8)
 
 import Basics
 package import Bytes
@@ -26,6 +26,9 @@ package struct DelayRequest: Sendable {
         case release = 2
         /// Asks whether the delay log named by `target` has no pending records and accepts no more. `.done` means yes.
         case checkRetired = 3
+        /// Asks whether the delay log named by `target` could store `byteCount` bytes now. `.refused` means that its disk
+        /// is full. Needs `ClusterFeature.commitChecks`.
+        case checkSpace = 4
     }
 
     var kind: Kind
@@ -34,6 +37,7 @@ package struct DelayRequest: Sendable {
     var metadataOffset = Offset.zero
     var sentAt = Timestamp.none
     var records: RecordBatch?
+    var byteCount = 0
 
     init(_ kind: Kind, target: DelayTarget, records: RecordBatch? = nil) {
         self.kind = kind
@@ -56,8 +60,13 @@ package struct DelayRequest: Sendable {
         self.init(kind, target: target, records: RecordBatch(bytes.dropFirst(reader.position)))
         self.metadataOffset = Offset(metadataOffset)
         self.sentAt = Timestamp(milliseconds: sentAt)
-        guard kind == .checkRetired || records?.header.compressionId == 0 && records?.hasValidChecksum ?? false else {
-            return nil
+        switch kind {
+        case .checkRetired: break
+        case .checkSpace:
+            guard let count: Int64 = try? reader.next(), count >= 0 else { return nil }
+            byteCount = Int(count)
+        case .store, .release:
+            guard let records, records.header.compressionId == 0, records.hasValidChecksum else { return nil }
         }
     }
 
@@ -67,6 +76,7 @@ package struct DelayRequest: Sendable {
         writer.write(target)
         writer.writeInteger(metadataOffset.rawValue)
         writer.writeInteger(sentAt.milliseconds)
+        if kind == .checkSpace { writer.writeInteger(Int64(byteCount)) }
         writer.write(records?.bytes ?? .empty)
         return writer.finishSlice()
     }

@@ -30,6 +30,16 @@ package struct ExchangeRelease {
     package let servedQueues: Set<Uuid>
 }
 
+/// Whether a delay log could store records now.
+package enum DelayLogAvailability: Sendable {
+    case available
+    case diskFull
+    /// The log does not exist yet, or lacks a leader or in-sync replicas.
+    case unavailable
+    /// The log cannot be created until an operator intervenes.
+    case refused(reason: String)
+}
+
 package final class LoopDelays {
     /// Makes one attempt, and reports the queues that have stored their copies.
     package typealias Router = (ExchangeRelease, @escaping (DelayReply, Set<Uuid>) -> Void) -> Void
@@ -101,6 +111,26 @@ package final class LoopDelays {
         store(all: batches, until: context.loop.now + timeout, backoff: LoopDelays.storeBackoff, completion: completion)
     }
 
+    /// Asks the delay log for `target` and `day`, and starts to create it if necessary. Reserves nothing.
+    package func checkSpace(
+        for byteCount: Int, target: DelayTarget, day: DueDay, completion: @escaping (DelayLogAvailability) -> Void
+    ) {
+        guard let location = location(of: target, day: day) else {
+            if let reason = refusals[day] { return completion(.refused(reason: reason)) }
+            createTopic(day)
+            return completion(.unavailable)
+        }
+        var request = DelayRequest(.checkSpace, target: location)
+        request.byteCount = byteCount
+        send(request, toLeaderOf: location, within: .seconds(5)) { reply in
+            switch reply {
+            case .done: completion(.available)
+            case .refused: completion(.diskFull)
+            case .retry, .unknown: completion(.unavailable)
+            }
+        }
+    }
+
     /// Waits until every day has its topic, so that a refusal leaves no record behind.
     private func store(
         all batches: [DelayedBatch], until deadline: Instant, backoff: Backoff,
@@ -148,13 +178,14 @@ package final class LoopDelays {
             completion: finish)
     }
 
-    /// The delay log partition for a batch, chosen by hashing its target, or nil if its day has no topic yet.
     private func location(of delayedBatch: DelayedBatch) -> DelayTarget? {
-        guard let topic = context.view.topic(delayedBatch.day.topic), !topic.image.partitions.isEmpty
-        else {
-            return nil
-        }
-        let number = Int(delayedBatch.target.id.low % 1_000_003) + Int(max(0, delayedBatch.target.partition))
+        location(of: delayedBatch.target, day: delayedBatch.day)
+    }
+
+    /// The delay log partition, chosen by hashing the target, or nil if the day has no topic yet.
+    private func location(of target: DelayTarget, day: DueDay) -> DelayTarget? {
+        guard let topic = context.view.topic(day.topic), !topic.image.partitions.isEmpty else { return nil }
+        let number = Int(target.id.low % 1_000_003) + Int(max(0, target.partition))
         return DelayTarget(topic.id, partition: Int32(clamping: number % topic.image.partitions.count))
     }
 
@@ -234,8 +265,9 @@ package final class LoopDelays {
             completion: completion)
         run(on: loopIndex(of: location), completion: timed.finish) { logs, reply in
             guard let log = logs[location] else { return reply(.retry) }
-            guard let delayedBatch else { return reply(log.isRetired ? .done : .retry) }
-            log.enqueue(delayedBatch, completion: reply)
+            if let delayedBatch { return log.enqueue(delayedBatch, completion: reply) }
+            if request.kind == .checkSpace { return reply(log.checkSpace(for: request.byteCount)) }
+            reply(log.isRetired ? .done : .retry)
         }
     }
 

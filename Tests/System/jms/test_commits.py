@@ -1,5 +1,6 @@
 """A JMS or AMQP commit is stored whole when its connection ends, when the broker stops, and not at all when a queue is full."""
 import os
+import resource
 import shutil
 import socket
 
@@ -154,7 +155,7 @@ def test_a_commit_with_a_full_target_stores_nothing(jms, make_worker, limit, is_
     assert until(lambda: drain(channel, "input")) == ["order"]
 
 
-@pytest.mark.parametrize("size", [9900, 20_000])
+@pytest.mark.parametrize("size", [9840, 20_000])
 def test_a_commit_with_a_message_that_one_queue_cannot_hold_stores_nothing(jms, size):
     channel = prepare(jms)
     martlet(jms, "topic", "set", "queue.input", "max.message.bytes=10000")
@@ -194,6 +195,24 @@ def test_a_commit_waits_for_the_disks_of_all_its_queues(make_jms, make_worker, s
     (small_disk / "filler").unlink()
     channel = connect(broker.start()).channel()
     assert [count(channel, name) for name in names] == [0] * 4
+
+
+def test_a_commit_whose_scheduled_send_is_refused_stores_nothing(jms):
+    channel = prepare(jms)
+    resource.prlimit(jms.process.pid, resource.RLIMIT_NOFILE, (128, 128))
+    # The controller learns of the new limit with the next heartbeat.
+    until(lambda: martlet(jms, "topic", "create", "many", "--partitions", "100", "--dry-run", check=False).returncode)
+    client = logged_in(jms.jms_port)
+    for day in range(3, 200):
+        client.begin().send("output", str(day))
+        client.send("output", "reminder", properties={"AMQ_SCHEDULED_DELAY": str(day * 86_400_000)})
+        try:
+            client.commit()
+        except Refused as refusal:
+            assert refusal.args[0] == "javax.jms.TransactionRolledBackException" and "open file limit" in refusal.args[1]
+            break
+    assert 3 < day < 199
+    assert drain(channel, "output") == [str(committed) for committed in range(3, day)]
 
 
 def test_a_consumer_sees_the_transaction_of_a_message(jms):

@@ -1,7 +1,7 @@
 // Carries out an AMQP tx.commit or a JMS commit. Once started, it needs no connection: it holds the acknowledged deliveries
 // itself, so a client that disconnects cannot return them to their queues while its messages are being stored.
 //
-//     route the messages → check their queues → store the messages → store the acknowledgements
+//     route the messages → check their queues and delay logs → store the messages → store the acknowledgements
 //
 // A failure in the first two steps leaves nothing behind. The commit is not atomic if this broker dies, or if a queue
 // fills up or fails after its check. The order of the steps then repeats the inputs instead of losing them.
@@ -13,6 +13,7 @@ import Bytes
 import ClusterImage
 import Configuration
 import DataPath
+import DelayedDelivery
 import Environment
 import MetadataService
 import ReplicaManagement
@@ -32,6 +33,11 @@ final class Commit {
     }
 
     private typealias Target = (queue: QueueDefinition, demand: QueueDemand)
+
+    private struct DelayLog: Hashable {
+        let target: DelayTarget
+        let day: DueDay
+    }
 
     private enum Capacity: Equatable {
         case available
@@ -54,6 +60,8 @@ final class Commit {
     private let routedMessage: (Int) throws(AmqpError) -> RoutedMessage
     private var messages: [RoutedMessage] = []
     private var targets: [Uuid: Target] = [:]
+    /// The bytes of the scheduled messages.
+    private var delayedBytes: [DelayLog: Int] = [:]
     private var publishedCount = 0
     private var storedCount = 0
     private var worstOutcome = PublishOutcome.stored
@@ -120,6 +128,11 @@ final class Commit {
     private func add(_ routed: RoutedMessage) throws(AmqpError) {
         messages.append(routed)
         engine.work.spend(1 + routed.route.queues.count / 4)
+        for delay in routed.route.delays {
+            let day = DueDay(of: engine.delayed.dueTime(after: delay))
+            let log = DelayLog(target: DelayTarget(exchange: delay.exchange.id), day: day)
+            delayedBytes[log, default: 0] += routed.message.recordBytes
+        }
         for queue in routed.route.queues {
             if let limit = engine.context.view.topic(queue.id)?.configuration.maxMessageBytes,
                 !routed.message.fitsBatch(of: limit, in: queue)
@@ -171,16 +184,47 @@ final class Commit {
 
     private func checkCapacity() {
         // A single message with a single queue is stored or rejected as a whole.
-        let isIndivisible = messageCount == 1 && targets.count + messages[0].route.delays.count <= 1
+        let destinationCount = targets.count + delayedBytes.count
+        let isIndivisible = messageCount == 1 && destinationCount <= 1
         guard !isIndivisible, engine.node.blockedFeatures[.commitChecks] == nil else { return publish() }
         // A single queue that waits for disk space leaves nothing half done.
         let asked = targets.values.filter {
-            $0.queue.settings.mayRejectPublishes || targets.count > 1 && $0.queue.temporaryHome == nil
+            $0.queue.settings.mayRejectPublishes || destinationCount > 1 && $0.queue.temporaryHome == nil
         }
-        gather(asked.sorted { $0.queue.id < $1.queue.id }, operation: checkCapacity) { [self] (results: [Capacity]) in
-            for case .refused(let reason) in results { return abandon(.rolledBack(reason: reason)) }
-            guard results.contains(.diskFull) else { return publish() }
-            awaitFlowControl(after: Commit.diskPollInterval, then: awaitSubscribers)
+        let deadline = engine.loop.now + QueueHandle.timeout
+        let delayLogs = delayedBytes.keys.sorted { ($0.day, $0.target) < ($1.day, $1.target) }
+        // Delay logs come first, because creating one takes long enough for a queue to fill up.
+        gather(delayLogs) { log, done in
+            checkCapacity(of: log, until: deadline, completion: done)
+        } completion: { [self] (results: [Capacity]) in
+            proceed(after: results) { [self] in
+                gather(asked.sorted { $0.queue.id < $1.queue.id }, operation: checkCapacity) { [self] in
+                    proceed(after: $0, with: publish)
+                }
+            }
+        }
+    }
+
+    private func proceed(after results: [Capacity], with next: () -> Void) {
+        for case .refused(let reason) in results { return abandon(.rolledBack(reason: reason)) }
+        guard results.contains(.diskFull) else { return next() }
+        awaitFlowControl(after: Commit.diskPollInterval, then: awaitSubscribers)
+    }
+
+    private func checkCapacity(of log: DelayLog, until deadline: Instant, completion: @escaping (Capacity) -> Void) {
+        engine.delays.checkSpace(for: delayedBytes[log, default: 0], target: log.target, day: log.day) { [self] in
+            guard !engine.isClosed else { return }
+            switch $0 {
+            case .available: completion(.available)
+            case .diskFull: completion(.diskFull)
+            case .refused(let reason): completion(.refused(reason: reason))
+            case .unavailable where engine.loop.now < deadline:
+                engine.after(Commit.pollInterval) {
+                    self.checkCapacity(of: log, until: deadline, completion: completion)
+                }
+            case .unavailable:
+                completion(.refused(reason: "\(log.day.topic), which stores scheduled messages, is unavailable"))
+            }
         }
     }
 

@@ -43,6 +43,11 @@ final class DelayedMessages {
 
     // MARK: Storing
 
+    func dueTime(after delay: Route.Delay) -> Timestamp {
+        // Add 1 because the clock truncates to milliseconds.
+        Timestamp(milliseconds: engine.node.wallClock.milliseconds + Int64(delay.milliseconds) + 1)
+    }
+
     func add(_ message: Message, delay: Route.Delay, completion: @escaping (PublishOutcome) -> Void) {
         var properties = message.properties
         // Negate the delay, as RabbitMQ does, so that the message is not delayed again.
@@ -56,8 +61,7 @@ final class DelayedMessages {
                 exchange: message.exchange, keys: message.keys, properties: properties, body: message.body,
                 from: message.source)
         else { return completion(.failed) }
-        // Add 1 because the clock truncates to milliseconds.
-        let due = Timestamp(milliseconds: engine.node.wallClock.milliseconds + Int64(delay.milliseconds) + 1)
+        let due = dueTime(after: delay)
         let id = delay.exchange.id
         let isFirst = waiting[delay.exchange.id] == nil
         waiting[id, default: []].append((delayedMessage, due, writer.finishSlice(), completion))
