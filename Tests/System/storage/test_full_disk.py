@@ -14,6 +14,8 @@ from amqp_fixtures import connect, count, declare, make_amqp  # noqa: F401
 from disk_faults import FaultyDisk
 from full_disk_fixtures import VALUE, Writer, keys, make_topic, small_disk  # noqa: F401
 from harness import BINARY, FULL, run_as_root, until
+from jms_fixtures import make_jms  # noqa: F401
+from openwire_client import Ack, logged_in
 from queue_clients import KafkaClient, receive_until
 from share_groups import SETTINGS, martlet
 
@@ -124,6 +126,28 @@ def test_several_queues_take_turns_in_the_reserve_for_their_dead_letters(make_am
             tag = channel.basic_get(name)[0].delivery_tag
             channel.basic_ack(tag) if number % 3 else channel.basic_reject(tag, requeue=False)
     until(lambda: shutil.disk_usage(small_disk).free > 5 << 20)
+
+
+@pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
+def test_jms_poison_messages_take_turns_too(make_jms, small_disk):
+    run_as_root("mount", "-o", "remount,size=40m", small_disk)
+    broker = make_jms(f"log.dirs={small_disk / 'data'}", "log.segment.delete.delay.ms=0", "offsets.topic.num.partitions=1",
+                      "share.coordinator.state.topic.num.partitions=1")
+    channel = connect(broker).channel()
+    declare(channel, "ActiveMQ.DLQ")
+    names = [declare(channel, f"jobs{number}") for number in range(8)]
+    for name in names:
+        martlet(broker, "topic", "set", f"queue.{name}", "martlet.queue.keep.ms=0")
+    producers = [KafkaClient(broker, name) for name in names]
+    while all(producer.send("x" * 50_000) for producer in producers):
+        pass
+    message_count = count(channel, names[-1])
+    consumers = [logged_in(broker.jms_port).subscribe(name, prefetch=1) for name in names]
+    for number in range(message_count):
+        for consumer in consumers:
+            consumer.acknowledge(consumer.receive(), Ack.STANDARD if number % 3 else Ack.POISON)
+    until(lambda: shutil.disk_usage(small_disk).free > 5 << 20)
+    until(lambda: count(channel, "ActiveMQ.DLQ") == 8 * len(range(0, message_count, 3)))
 
 
 @pytest.mark.release

@@ -38,6 +38,8 @@ struct DispatchedMessages {
     private static let pageSize = 256
 
     private var entries = SortedDictionary<Int64, Entry>()
+    /// The delivery tags of the poison messages, which later acknowledgements do not cover.
+    private var poisonTags: Set<UInt64> = []
     /// By source.
     private(set) var counts: [(all: Int, seen: Int)]
 
@@ -58,10 +60,19 @@ struct DispatchedMessages {
 
     /// Returns false if the entry was removed before.
     mutating func remove(_ entry: Entry) -> Bool {
-        guard let removed = entries.removeValue(forKey: entry.brokerSequence) else { return false }
+        let isPoison = poisonTags.remove(entry.tag) != nil
+        guard let isSeen = isPoison ? true : entries.removeValue(forKey: entry.brokerSequence)?.isSeen else {
+            return false
+        }
         counts[entry.source].all -= 1
-        if removed.isSeen { counts[entry.source].seen -= 1 }
+        if isSeen { counts[entry.source].seen -= 1 }
         return true
+    }
+
+    /// The message stays unfinished until its dead letter is stored, but the client has forgotten it.
+    mutating func markPoison(_ entry: Entry) {
+        markSeen(entry)
+        if entries.removeValue(forKey: entry.brokerSequence) != nil { poisonTags.insert(entry.tag) }
     }
 
     /// The messages that `ack` finishes. It names only the ends of a range and a count, so the others are inferred.
@@ -136,8 +147,10 @@ struct DispatchedMessages {
 
     /// The tag of the last message that the application has seen, or 0. See `RemoveInfo.lastDelivered`.
     func lastSeenTag(lastDelivered: Int64) -> UInt64 {
-        entries.lazy.map(\.value).filter { lastDelivered == -2 || $0.isSeen || $0.brokerSequence <= lastDelivered }
-            .map(\.tag).max() ?? 0
+        let seen = entries.lazy.map(\.value).filter {
+            lastDelivered == -2 || $0.isSeen || $0.brokerSequence <= lastDelivered
+        }
+        return max(seen.map(\.tag).max() ?? 0, poisonTags.max() ?? 0)
     }
 }
 

@@ -10,11 +10,17 @@
 
 import Basics
 import Environment
+import Log
 import MetadataService
 import OpenWire
 
 final class JmsConsumer {
     private typealias Entry = DispatchedMessages.Entry
+
+    private enum ReadResult {
+        case message(Message)
+        case deferred
+    }
 
     /// The AMQP prefetch that allows no deliveries.
     private static let noCapacity = -1
@@ -44,7 +50,9 @@ final class JmsConsumer {
     /// The sources whose browse has not ended.
     private var browsedCount: Int
     /// The result of the last `.read`.
-    private var fetched: Message?
+    private var readResult: ReadResult?
+    /// The poison messages whose dead letters are not stored yet. They wait only on a full disk; see `DeadLetterTurn`.
+    private var poisonMessages = Deque<(entry: Entry, failure: DeliveryFailure)>()
 
     init(_ info: ConsumerInfo, plan: SubscriptionPlan, of connection: JmsConnection) {
         id = info.consumer
@@ -124,7 +132,8 @@ final class JmsConsumer {
                 handleDeletion(of: source)
             }
         case .channelClosed(let error): if channel != nil { connection.report(JavaException(error)) }
-        case .fetched(let entry, _, _): fetched = entry.message
+        case .fetched(let entry, _, _): readResult = .message(entry.message)
+        case .deadLetterDeferred: readResult = .deferred
         case .completed, .confirmed, .notStored, .returned: break
         }
     }
@@ -287,10 +296,17 @@ final class JmsConsumer {
         finish(entries.filter { route(of: $0) == .deadLetterTopic }, as: .rejected)
         // The client discards a duplicate without returning from its `receive`, and does not pull again.
         if failure.isDuplicate, pullNumber == nil { pull(until: pullDeadline) }
+        let isWaitingForTurn = !poisonMessages.isEmpty
+        for entry in entries where route(of: entry) == .copy {
+            dispatched.markPoison(entry)
+            poisonMessages.append((entry, failure))
+        }
+        guard !isWaitingForTurn else {
+            updateWindows()
+            return completion(nil)
+        }
         // Closing the consumer meanwhile would return the messages to their queues.
-        deadLetter(
-            entries.filter { route(of: $0) == .copy }[...], failure: failure, completion: connection.suspend(completion)
-        )
+        storeDeadLetters(completion: connection.suspend(completion))
     }
 
     /// Nil if it has been deleted.
@@ -299,26 +315,40 @@ final class JmsConsumer {
     }
 
     /// One at a time, which bounds the memory. A message is acknowledged only when its copy is stored.
-    private func deadLetter(
-        _ entries: ArraySlice<Entry>, failure: DeliveryFailure, completion: @escaping JmsConnection.Completion
-    ) {
-        guard let entry = entries.first, let channel else { return completion(nil) }
-        let proceed = { [self] in deadLetter(entries.dropFirst(), failure: failure, completion: completion) }
+    private func storeDeadLetters(completion: @escaping JmsConnection.Completion) {
+        guard let (entry, failure) = poisonMessages.first, let channel else { return completion(nil) }
+        let proceed = { [self] (error: JavaException?) in
+            poisonMessages.removeFirst()
+            guard let error else { return storeDeadLetters(completion: completion) }
+            // The messages are delivered again after this consumer has closed.
+            poisonMessages = Deque()
+            updateWindows()
+            completion(error)
+        }
         channel.call([.typed(.read(tag: entry.tag))]) { [self] error in
-            guard let message = fetched.take(), let queue = queue(of: entry) else {
-                return error.map { completion(JavaException($0)) } ?? proceed()
-            }
-            let destination = plan.sources[entry.source].destination
-            connection.broker.storeDeadLetter(message, from: queue, consumedAs: destination, failure: failure) {
-                [self] error in
-                guard let error else {
-                    finish([entry])
-                    return proceed()
+            switch (readResult.take(), queue(of: entry)) {
+            case (.message(let message), let queue?):
+                let destination = plan.sources[entry.source].destination
+                connection.broker.storeDeadLetter(message, from: queue, consumedAs: destination, failure: failure) {
+                    [self] error in
+                    if error == nil { finish([entry]) }
+                    proceed(error)
                 }
-                // The messages are delivered again after this consumer has closed.
-                markSeen(Array(entries))
-                completion(error)
+            case (.deferred, _):
+                // The connection continues, because it may also consume the queue that has the turn.
+                updateWindows()
+                awaitDeadLetterTurn()
+                completion(nil)
+            default: proceed(error.map(JavaException.init))
             }
+        }
+    }
+
+    private func awaitDeadLetterTurn() {
+        engine.after(DeadLetterTurn.pollInterval) { [weak self] in
+            guard let self, channel != nil else { return }
+            guard !connection.isSuspended else { return awaitDeadLetterTurn() }
+            storeDeadLetters(completion: connection.suspend { [connection] in $0.map(connection.report) })
         }
     }
 }

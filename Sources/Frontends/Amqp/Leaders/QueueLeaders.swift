@@ -332,7 +332,7 @@ final class QueueLeaders {
             let broker = AttachedBroker(
                 node, attachmentEpoch: attachmentEpoch, supportsDisplacement: engine.peers.supportsQueueRecovery(node),
                 resetCount: engine.peers.resetCount(of: node))
-            broker.repeatsCancels = engine.context.view.image.brokers[node]?.supports(.commitChecks) ?? false
+            broker.supportsCommitChecks = engine.context.view.image.brokers[node]?.supports(.commitChecks) ?? false
             leader.attachedBrokers.attach(broker)
         }
         guard let leader = leaders[id], let broker = leader.attachedBrokers[node],

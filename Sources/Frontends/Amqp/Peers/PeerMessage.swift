@@ -119,7 +119,8 @@ package enum QueueRequest: Sendable {
     /// Completes, after any deliveries to the consumer, once it has no prefetch capacity or no ready message is for it.
     /// Needs `ClusterFeature.amqpSelectors`.
     case drain(consumer: Int64)
-    /// Gets an unacked message without changing its state. Needs `ClusterFeature.amqpSelectors`.
+    /// Gets an unacked message for a dead letter, without changing its state. Rejected with `.diskFull` until the queue
+    /// has its `DeadLetterTurn`. Needs `ClusterFeature.amqpSelectors`.
     case read(id: Int64)
     /// Rejected with `.full` unless the queue would accept these messages now. Reserves nothing. Needs
     /// `ClusterFeature.commitChecks`.

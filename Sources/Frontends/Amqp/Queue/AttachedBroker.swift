@@ -11,7 +11,10 @@ package final class AttachedBroker {
     /// Whether the broker understands `QueueEvent.consumerDisplaced`.
     let supportsDisplacement: Bool
     /// Whether the broker sends the second `.cancel` that `WorkQueue.handingOver` waits for.
-    var repeatsCancels = true
+    var repeatsCancels: Bool { supportsCommitChecks }
+    /// Whether the broker repeats a `.read` that was rejected.
+    var defersDeadLetters: Bool { supportsCommitChecks }
+    var supportsCommitChecks = true
     /// False once the broker has reattached or been dropped.
     fileprivate(set) var isAttached = true
     /// Unacked messages per consumer, as the attached broker sees them. Excludes basic.get (consumer ID 0).

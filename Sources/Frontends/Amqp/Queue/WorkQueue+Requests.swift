@@ -66,6 +66,8 @@ extension WorkQueue {
             guard let backlog = backlogForAdmission(of: demand.bodyBytes) else { return false }
             if !fits(demand, after: backlog) { reply.response.rejection = .full }
         case .findMessage: preconditionFailure("a search of the log does not involve the queue's state")
+        case .read where broker.defersDeadLetters && !store.admitsDeadLetter(isRetry: false):
+            reply.response.rejection = .diskFull
         case .read(let id):
             switch unacked[id] == nil ? .none : store.message(id) {
             case .pending: return false
