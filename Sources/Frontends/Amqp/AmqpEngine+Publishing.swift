@@ -53,7 +53,7 @@ extension AmqpEngine {
             if remaining == 0 { completion(worst) }
         }
         for delay in route.delays {
-            delayed.add(message, delay: delay) { outcome in
+            delayed.add(message, delay: delay, isInCommit: hints.isInCommit) { outcome in
                 onEach?(delay.exchange.id, outcome)
                 finish(outcome)
             }

@@ -60,6 +60,7 @@ final class AmqpEngine {
     private(set) lazy var clusterQueries = ClusterQueries(self)
     private(set) lazy var delayed = DelayedMessages(self)
     private(set) lazy var jmsConnectionIndex = JmsConnectionIndex(self)
+    private(set) lazy var poisonMessages = PoisonMessageMover(self)
     let acceptedWrites = AcceptedWrites()
     /// These three are used only on the primary loop.
     private(set) lazy var peerTransport = PeerTransport(self)

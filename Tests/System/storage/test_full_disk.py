@@ -1,4 +1,5 @@
 """On a full disk, producers get a retriable error, everything else keeps working, and recovery is automatic."""
+import contextlib
 import itertools
 import os
 import re
@@ -15,7 +16,7 @@ from disk_faults import FaultyDisk
 from full_disk_fixtures import VALUE, Writer, keys, make_topic, small_disk  # noqa: F401
 from harness import BINARY, FULL, run_as_root, until
 from jms_fixtures import make_jms  # noqa: F401
-from openwire_client import Ack, logged_in
+from openwire_client import Ack, Refused, logged_in
 from queue_clients import KafkaClient, receive_until
 from share_groups import SETTINGS, martlet
 
@@ -148,6 +149,33 @@ def test_jms_poison_messages_take_turns_too(make_jms, small_disk):
             consumer.acknowledge(consumer.receive(), Ack.STANDARD if number % 3 else Ack.POISON)
     until(lambda: shutil.disk_usage(small_disk).free > 5 << 20)
     until(lambda: count(channel, "ActiveMQ.DLQ") == 8 * len(range(0, message_count, 3)))
+
+
+def leave_free(disk, byte_count):
+    with (disk / "filler").open("wb") as filler:
+        os.posix_fallocate(filler.fileno(), 0, shutil.disk_usage(disk).free - byte_count)
+
+
+@pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
+def test_poison_messages_that_wait_for_their_turn_outlive_their_connection(make_jms, small_disk):
+    broker = make_jms(f"log.dirs={small_disk / 'data'}", "martlet.disk.reserve.bytes=16777216")
+    channel = connect(broker).channel()
+    client = logged_in(broker.jms_port)
+    declare(channel, "ActiveMQ.DLQ")
+    martlet(broker, "topic", "set", "queue.ActiveMQ.DLQ", "max.message.bytes=10000")
+    for name, text in [("first", "a"), ("second", "x" * 20_000), ("second", "b"), ("second", "c")]:
+        client.send(name, text)
+    consumers = {name: logged_in(broker.jms_port).subscribe(name) for name in ("first", "second")}
+    deliveries = [(consumers[name], consumers[name].receive()) for name in ("first", "second", "second", "second")]
+    leave_free(small_disk, 13 << 20)
+    until(lambda: "nearly full" in broker.log.read_text())
+    for consumer, delivery in deliveries:
+        # The oversized message is refused here if the first queue's turn has already ended.
+        with contextlib.suppress(Refused):
+            consumer.acknowledge(delivery, Ack.POISON)
+    consumers["second"].close()
+    (small_disk / "filler").unlink()
+    until(lambda: (count(channel, "ActiveMQ.DLQ"), count(channel, "second")) == (3, 1))
 
 
 @pytest.mark.release

@@ -256,7 +256,8 @@ final class Commit {
             if routed.route.isEmpty {
                 engine.handleUnroutable(routed, in: client.parameters.virtualHost, onReturn: onReturn)
             }
-            engine.publish(routed.message, by: routed.route, completion: countPublished)
+            engine.publish(
+                routed.message, by: routed.route, hints: PublishHints(isInCommit: true), completion: countPublished)
         }
         engine.linger.flush()
     }
@@ -294,8 +295,8 @@ extension QueueSettings {
 }
 
 extension AmqpChannel {
-    /// Takes back the deliveries of a commit that has failed.
-    fileprivate func restore(_ settlements: [Settlement]) {
+    /// Takes back the deliveries of a commit or a dead-letter move that has failed.
+    func restore(_ settlements: [Settlement]) {
         guard isOpen else {
             return settle(settlements.map { Settlement(deliveries: $0.deliveries, outcome: .requeued) })
         }

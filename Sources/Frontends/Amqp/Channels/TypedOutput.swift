@@ -11,8 +11,6 @@ enum TypedReply: Sendable {
     case completed(MethodId)
     /// basic.get-ok. `properties` include headers that the queue added.
     case fetched(QueuedMessage, properties: Properties, readyCount: Int)
-    /// A message was not read for its dead-letter queue, because another queue has the turn on their full disk.
-    case deadLetterDeferred
     case delivered(QueuedMessage, tag: UInt64, consumer: ShortString, queue: Uuid)
     /// The consumer's queue was deleted, or its browse has ended.
     case consumerCanceled(ShortString)
@@ -36,16 +34,6 @@ extension AmqpChannel {
         case .drain(let tag):
             guard let consumer = consumers[tag] else { return respond(to: method) }
             sendRequest(.drain(consumer: consumer.options.id), of: consumer.proxy.queue, method: method) { [self] _ in
-                respond(to: method)
-            }
-        case .read(let tag):
-            guard let delivery = unacked[tag] else { return respond(to: method) }
-            sendRequest(.read(id: delivery.receipt.id), of: delivery.proxy.queue, method: method) { [self] response in
-                if let entry = response?.entry {
-                    client.output.send(.fetched(entry, properties: entry.message.properties, readyCount: 0), on: number)
-                } else if response?.rejection == .diskFull {
-                    client.output.send(.deadLetterDeferred, on: number)
-                }
                 respond(to: method)
             }
         case .flush:

@@ -32,12 +32,14 @@ package enum PublishOutcome: Comparable, Sendable {
     case failed
 }
 
-/// The optimizations that are safe for one published message.
+/// How one published message may be handled.
 struct PublishHints: Sendable {
     /// The message may wait briefly to share a batch; see `Linger`.
     var mayLinger = false
     /// The message is transient and nothing confirms it, so it may count as stored before it is synced.
     var isBestEffort = false
+    /// A failure would leave a commit half done, so the message waits much longer for a delay log.
+    var isInCommit = false
 }
 
 final class QueueAppender {

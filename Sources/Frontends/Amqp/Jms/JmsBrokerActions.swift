@@ -8,7 +8,7 @@ import MetadataService
 import OpenWire
 
 final class JmsBrokerActions {
-    private static let deadLetterFailure = JavaException.jms(
+    static let deadLetterFailure = JavaException.jms(
         "a message could not be moved to its dead-letter queue, and stays in its queue; run martlet cluster health"
     )
 

@@ -132,8 +132,6 @@ final class JmsConnection {
         }
     }
 
-    var isSuspended: Bool { suspendCount > 0 }
-
     /// Holds back later commands until the returned function is called.
     func suspend(_ completion: @escaping Completion) -> Completion {
         suspendCount += 1

@@ -10,17 +10,11 @@
 
 import Basics
 import Environment
-import Log
 import MetadataService
 import OpenWire
 
 final class JmsConsumer {
     private typealias Entry = DispatchedMessages.Entry
-
-    private enum ReadResult {
-        case message(Message)
-        case deferred
-    }
 
     /// The AMQP prefetch that allows no deliveries.
     private static let noCapacity = -1
@@ -49,10 +43,6 @@ final class JmsConsumer {
     private var groups: Set<UInt64> = []
     /// The sources whose browse has not ended.
     private var browsedCount: Int
-    /// The result of the last `.read`.
-    private var readResult: ReadResult?
-    /// The poison messages whose dead letters are not stored yet. They wait only on a full disk; see `DeadLetterTurn`.
-    private var poisonMessages = Deque<(entry: Entry, failure: DeliveryFailure)>()
 
     init(_ info: ConsumerInfo, plan: SubscriptionPlan, of connection: JmsConnection) {
         id = info.consumer
@@ -68,6 +58,7 @@ final class JmsConsumer {
     }
 
     private var engine: AmqpEngine { connection.engine }
+    private var amqpChannel: AmqpChannel? { channel.flatMap { connection.amqp.state.channels[$0.number] } }
 
     // MARK: Starting and closing
 
@@ -132,9 +123,7 @@ final class JmsConsumer {
                 handleDeletion(of: source)
             }
         case .channelClosed(let error): if channel != nil { connection.report(JavaException(error)) }
-        case .fetched(let entry, _, _): readResult = .message(entry.message)
-        case .deadLetterDeferred: readResult = .deferred
-        case .completed, .confirmed, .notStored, .returned: break
+        case .completed, .fetched, .confirmed, .notStored, .returned: break
         }
     }
 
@@ -278,7 +267,7 @@ final class JmsConsumer {
 
     /// Takes the deliveries out of the channel for a commit, so that closing the consumer does not requeue them.
     func takeDeliveries(_ entries: [DispatchedMessages.Entry]) -> Commit.Input? {
-        guard let channel = channel.flatMap({ connection.amqp.state.channels[$0.number] }) else { return nil }
+        guard let channel = amqpChannel else { return nil }
         var deliveries = Deliveries()
         for entry in entries { deliveries[entry.tag] = channel.unacked.removeValue(forKey: entry.tag) }
         return Commit.Input(channel: channel, settlements: [Settlement(deliveries: deliveries, outcome: .acknowledged)])
@@ -296,17 +285,15 @@ final class JmsConsumer {
         finish(entries.filter { route(of: $0) == .deadLetterTopic }, as: .rejected)
         // The client discards a duplicate without returning from its `receive`, and does not pull again.
         if failure.isDuplicate, pullNumber == nil { pull(until: pullDeadline) }
-        let isWaitingForTurn = !poisonMessages.isEmpty
-        for entry in entries where route(of: entry) == .copy {
-            dispatched.markPoison(entry)
-            poisonMessages.append((entry, failure))
+        // Later commands wait, so that a client normally finds the dead letters when its next command completes.
+        let resume = connection.suspend(completion)
+        gather(entries.filter { route(of: $0) == .copy }) { entry, done in
+            moveToDeadLetterQueue(entry, failure: failure, completion: done)
+        } completion: { [engine] (errors: [JavaException?]) in
+            guard !errors.isEmpty else { return resume(nil) }
+            // The mover acknowledges the last message first.
+            engine.loop.runNext { if !engine.isClosed { resume(errors.compactMap(\.self).first) } }
         }
-        guard !isWaitingForTurn else {
-            updateWindows()
-            return completion(nil)
-        }
-        // Closing the consumer meanwhile would return the messages to their queues.
-        storeDeadLetters(completion: connection.suspend(completion))
     }
 
     /// Nil if it has been deleted.
@@ -314,41 +301,30 @@ final class JmsConsumer {
         connection.virtualHost.queues[plan.sources[entry.source].subscription.queue]
     }
 
-    /// One at a time, which bounds the memory. A message is acknowledged only when its copy is stored.
-    private func storeDeadLetters(completion: @escaping JmsConnection.Completion) {
-        guard let (entry, failure) = poisonMessages.first, let channel else { return completion(nil) }
-        let proceed = { [self] (error: JavaException?) in
-            poisonMessages.removeFirst()
-            guard let error else { return storeDeadLetters(completion: completion) }
-            // The messages are delivered again after this consumer has closed.
-            poisonMessages = Deque()
-            updateWindows()
-            completion(error)
+    /// Calls back early if the move is delayed. A later failure is then reported to the connection.
+    private func moveToDeadLetterQueue(
+        _ entry: Entry, failure: DeliveryFailure, completion: @escaping JmsConnection.Completion
+    ) {
+        guard let channel = amqpChannel, let delivery = channel.unacked.removeValue(forKey: entry.tag) else {
+            return completion(nil)
         }
-        channel.call([.typed(.read(tag: entry.tag))]) { [self] error in
-            switch (readResult.take(), queue(of: entry)) {
-            case (.message(let message), let queue?):
-                let destination = plan.sources[entry.source].destination
-                connection.broker.storeDeadLetter(message, from: queue, consumedAs: destination, failure: failure) {
-                    [self] error in
-                    if error == nil { finish([entry]) }
-                    proceed(error)
-                }
-            case (.deferred, _):
-                // The connection continues, because it may also consume the queue that has the turn.
-                updateWindows()
-                awaitDeadLetterTurn()
-                completion(nil)
-            default: proceed(error.map(JavaException.init))
+        dispatched.markPoison(entry)
+        var waiter: JmsConnection.Completion? = completion
+        let message = PoisonMessage(
+            channel: channel, tag: entry.tag, delivery: delivery, destination: plan.sources[entry.source].destination,
+            failure: failure
+        ) { [weak self] in
+            self?.updateWindows()
+            waiter.take()?(nil)
+        } completion: { [weak self] outcome in
+            guard case .notMoved(let error) = outcome else {
+                self?.forget([entry])
+                waiter.take()?(nil)
+                return
             }
+            self?.updateWindows()
+            if let waiter { waiter(error) } else if let error { self?.connection.report(error) }
         }
-    }
-
-    private func awaitDeadLetterTurn() {
-        engine.after(DeadLetterTurn.pollInterval) { [weak self] in
-            guard let self, channel != nil else { return }
-            guard !connection.isSuspended else { return awaitDeadLetterTurn() }
-            storeDeadLetters(completion: connection.suspend { [connection] in $0.map(connection.report) })
-        }
+        engine.poisonMessages.add(message)
     }
 }

@@ -139,7 +139,7 @@ final class TypedChannel {
             let onReply = onReply
             finish(error)
             onReply(reply)
-        case .delivered, .fetched, .deadLetterDeferred, .consumerCanceled, .notStored, .returned: onReply(reply)
+        case .delivered, .fetched, .consumerCanceled, .notStored, .returned: onReply(reply)
         }
     }
 

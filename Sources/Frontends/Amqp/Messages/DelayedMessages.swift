@@ -21,6 +21,8 @@ final class DelayedMessages {
     static let headerName = "amqp-wait"
     /// Messages are added to a delayed batch until it reaches this size.
     private static let targetBatchBytes = 1 << 20
+    /// How long a commit's messages wait for a delay log, such as one with a full disk.
+    private static let commitTimeout = Duration.seconds(600)
     /// A release that is not retried for this long has moved to another leader.
     private static let progressLifetime = Duration.seconds(300)
 
@@ -29,7 +31,13 @@ final class DelayedMessages {
         var sequence: Int32
     }
 
-    private typealias Item = (message: Message, due: Timestamp, wait: ByteSlice, completion: (PublishOutcome) -> Void)
+    private struct Item {
+        let message: Message
+        let due: Timestamp
+        let wait: ByteSlice
+        let isInCommit: Bool
+        let completion: (PublishOutcome) -> Void
+    }
 
     private unowned let engine: AmqpEngine
     /// Messages accumulating for each exchange that has a batch in flight.
@@ -48,7 +56,7 @@ final class DelayedMessages {
         Timestamp(milliseconds: engine.node.wallClock.milliseconds + Int64(delay.milliseconds) + 1)
     }
 
-    func add(_ message: Message, delay: Route.Delay, completion: @escaping (PublishOutcome) -> Void) {
+    func add(_ message: Message, delay: Route.Delay, isInCommit: Bool, completion: @escaping (PublishOutcome) -> Void) {
         var properties = message.properties
         // Negate the delay, as RabbitMQ does, so that the message is not delayed again.
         properties.headers?[Exchange.delayHeader] = .long(-delay.milliseconds)
@@ -64,7 +72,10 @@ final class DelayedMessages {
         let due = dueTime(after: delay)
         let id = delay.exchange.id
         let isFirst = waiting[delay.exchange.id] == nil
-        waiting[id, default: []].append((delayedMessage, due, writer.finishSlice(), completion))
+        waiting[id, default: []].append(
+            Item(
+                message: delayedMessage, due: due, wait: writer.finishSlice(), isInCommit: isInCommit,
+                completion: completion))
         if isFirst { engine.after(.zero) { self.send(id) } }
     }
 
@@ -106,16 +117,23 @@ final class DelayedMessages {
         let delayedBatch = DelayedBatch(
             builder.finishUncompressed(), for: DelayTarget(exchange: id), metadataOffset: engine.table.endOffset,
             sentAt: engine.node.wallClock)
-        engine.delays.store([delayedBatch], within: QueueHandle.timeout) { [self, engine] in
+        let timeout = items.contains(where: \.isInCommit) ? DelayedMessages.commitTimeout : QueueHandle.timeout
+        engine.delays.store([delayedBatch], within: timeout) { [self, engine] in
             if !engine.isClosed { finish(items, of: id, result: $0) }
         }
     }
 
     /// A failure also fails the messages queued behind `items`, since each batch would wait for the same timeout.
-    /// A refusal affects only their due day.
+    /// Those of commits get their own attempt. A refusal affects only the due day of `items`.
     private func finish(_ items: [Item], of id: Uuid, result: DelayStoreResult) {
         let isStored = result == .stored
-        let failed = result == .failed ? Array(waiting.updateValue([], forKey: id) ?? []) : []
+        var failed: [Item] = []
+        if result == .failed {
+            // Without a producer ID, there are no `items`, and no attempt is possible.
+            for item in waiting.updateValue([], forKey: id) ?? [] {
+                if item.isInCommit, !items.isEmpty { waiting[id]?.append(item) } else { failed.append(item) }
+            }
+        }
         if !isStored {
             engine.logger.warning(
                 "connection",

@@ -6,9 +6,6 @@ enum TypedMethod: Sendable {
     case setPrefetch(Int, consumer: ShortString?)
     /// Responds after the deliveries that the consumer can get now.
     case drain(consumer: ShortString)
-    /// Sends `.fetched` with an unacked message that is to become a dead letter, or `.deadLetterDeferred`, and then
-    /// responds.
-    case read(tag: UInt64)
     /// Responds when earlier publishes and acknowledgements are stored.
     case flush
     /// The application has not seen the deliveries after this tag, so requeueing them is not counted. There is no

@@ -10,14 +10,17 @@ package final class DeadLetterTurn: Sendable {
     package static let pollInterval = Duration.milliseconds(200)
     /// A turn ends when its queue has had no new dead letter for this long.
     private static let idleTime = Duration.seconds(5)
+    /// Keeps a queue with occasional dead letters from holding the turn. A busy queue usually takes it again.
+    private static let maxTime = Duration.seconds(20)
 
-    private let current = Mutex<(queue: TopicIdPartition, end: Instant)?>(nil)
+    private let current = Mutex<(queue: TopicIdPartition, start: Instant, end: Instant)?>(nil)
 
     /// A retry does not extend the turn, so that a queue whose dead letters cannot be stored makes way.
     func take(for queue: TopicIdPartition, isRetry: Bool, at now: Instant) -> Bool {
         current.withLock { current in
             if let current, now < current.end, current.queue != queue || isRetry { return current.queue == queue }
-            current = (queue, now + DeadLetterTurn.idleTime)
+            let start = current.flatMap { now < $0.end ? $0.start : nil } ?? now
+            current = (queue, start, min(now + DeadLetterTurn.idleTime, start + DeadLetterTurn.maxTime))
             return true
         }
     }
