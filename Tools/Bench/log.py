@@ -134,7 +134,7 @@ def partition_lifecycle(count, log_directories=1):
     return times, max(latencies)
 
 
-def growth():
+def lifecycle_growth():
     """Measures the effect of ten times as many partitions, and of a second log directory."""
     (few, _), (many, wait), (two_directories, _) = (
         partition_lifecycle(*arguments) for arguments in [(PARTITIONS // 10,), (PARTITIONS,), (PARTITIONS, 2)])
@@ -275,5 +275,5 @@ def recovery():
     empty.remove()
 
 
-PARTS = {"partitions": many_partitions, "growth": growth, "scrapes": scrapes, "round-robin": round_robin, "fsync": group_commit,
+PARTS = {"partitions": many_partitions, "scrapes": scrapes, "round-robin": round_robin, "fsync": group_commit,
          "large-records": lambda: bench.rounds(large_records, bench.server_kinds()), "recovery": recovery}
