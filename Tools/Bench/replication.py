@@ -3,7 +3,11 @@
 Runs three combined broker/controller nodes on loopback with default timeouts. The load goes directly to the leader of one
 partition with three replicas and min.insync.replicas=2. CPU time is the sum of all three processes and the kernel's
 flusher threads.
+
+The C baseline does not replicate. Three of its servers each receive the whole load, which shows what the machine charges
+for three times as much page cache.
 """
+import concurrent.futures
 import json
 import os
 import pathlib
@@ -12,6 +16,7 @@ import sys
 import tempfile
 import time
 
+import confluent_kafka
 import measuring
 from measuring import Server, free_port, rounds, server_kinds, used
 
@@ -21,6 +26,7 @@ from quorum_fixtures import Node  # noqa: E402
 RECORDS = 64
 BATCHES = int(os.environ.get("BATCHES", "16000"))
 CATCH_UP_BATCHES = int(os.environ.get("CATCH_UP_BATCHES", "12000"))
+LIBRDKAFKA_RECORDS = 500_000
 RATE = 5000
 
 
@@ -82,7 +88,7 @@ class Cluster:
     def load(self, topic, *arguments):
         before = measuring.flush() + self.cpu()
         leader = self.nodes[self.replicas(topic)[0] - 1]
-        result = measuring.run_load("produce", leader.address.split(":")[1], topic, *arguments)
+        result = measuring.run_load("produce", leader.address.split(":")[1], topic, *arguments, LOAD_ACKS="-1")
         # Wait for the followers to catch up, so that their remaining work is included.
         martlet("cluster", "health", "--wait", "60s", "-b", self.address)
         result["cpu"] = measuring.flush() + self.cpu() - before
@@ -103,7 +109,24 @@ def single_broker(kind):
     return stats
 
 
+def three_baselines():
+    servers = [Server("baseline", RECORDS, 3 * BATCHES * RECORDS * 1100 if index == 0 else 0) for index in range(3)]
+
+    def cpu():
+        return measuring.flush() + sum(server.cpu() for server in servers)
+
+    before = cpu()
+    with concurrent.futures.ThreadPoolExecutor(3) as pool:
+        loads = list(pool.map(lambda server: server.load("produce", 4, 5, RECORDS, 1000, BATCHES, 0), servers))
+    stats = max(loads, key=lambda load: load["seconds"]) | {"cpu": cpu() - before}
+    for server in servers:
+        server.end()
+    return stats
+
+
 def replicated(kind):
+    if kind == "baseline":
+        return three_baselines()
     cluster = Cluster(kind, 3 * BATCHES * RECORDS * 1100)
     cluster.create_topic("t", 3)
     cluster.load("t", 1, 1, RECORDS, 1000, max(1, BATCHES // 20), 0)
@@ -119,6 +142,32 @@ def cost(kind):
     return {"64 KiB batches, one broker: CPU s/GB": one, "64 KiB batches, three brokers: total CPU s/GB": three,
             "CPU ratio, three brokers to one": three / one,
             "64 KiB batches, three brokers: MB/s": stats["bytes"] / stats["seconds"] / 1e6}
+
+
+def librdkafka_cpu(address, processes, replicas):
+    """Returns the CPU seconds per GB that librdkafka writes to six partitions."""
+    martlet("topic", "create", "six", "--partitions", "6", "--replication-factor", str(replicas),
+            "-c", f"min.insync.replicas={min(2, replicas)}", "-b", address)
+    producer = confluent_kafka.Producer({"bootstrap.servers": address, "acks": "all", "linger.ms": 5, "batch.size": 65536})
+    before, value = measuring.flush() + sum(map(used, processes)), b"x" * 1000
+    for _ in range(LIBRDKAFKA_RECORDS // 1000):
+        for _ in range(1000):
+            producer.produce("six", value)
+        while len(producer) > 50_000:
+            producer.poll(0.001)
+    assert producer.flush(120) == 0
+    return (measuring.flush() + sum(map(used, processes)) - before) / LIBRDKAFKA_RECORDS * 1e6
+
+
+def librdkafka_cost(kind):
+    server = Server(kind, size=LIBRDKAFKA_RECORDS * 1100)
+    one = librdkafka_cpu(f"127.0.0.1:{server.port}", [server.process.pid], 1)
+    server.end()
+    cluster = Cluster(kind, 3 * LIBRDKAFKA_RECORDS * 1100)
+    three = librdkafka_cpu(cluster.address, [node.process.pid for node in cluster.nodes], 3)
+    cluster.end()
+    return {"librdkafka, six partitions, one broker: CPU s/GB": one, "the same, three brokers: total CPU s/GB": three,
+            "the same, CPU ratio": three / one}
 
 
 def latency(kind):
@@ -151,7 +200,8 @@ def catch_up(kind):
 
 
 PARTS = {
-    "replication": lambda: rounds(cost, server_kinds()[1:]),
+    "replication": lambda: rounds(cost, server_kinds()),
+    "replicated-librdkafka": lambda: rounds(librdkafka_cost, server_kinds()[1:]),
     "replicated-records": lambda: rounds(latency, server_kinds()[1:]),
     "catch-up": lambda: rounds(catch_up, server_kinds()[1:]),
 }
