@@ -28,16 +28,17 @@ package struct FrameAssembler: ~Copyable {
         }
     }
 
-    /// Frames up to this length get a full-size buffer immediately.
-    package static let trustedLength = 1 << 20
+    package static let defaultTrustedLength = 1 << 20
     /// The maximum factor by which a buffer grows in one step.
     private static let growthFactor = 16
-    /// Frame sizes, including the prefix, that trigger buffer preallocation for the following frames.
-    private static let preallocationFrameSizes = 64 << 10...trustedLength
+    /// The smallest frame, including the prefix, that triggers buffer preallocation for the following frames.
+    private static let minPreallocationFrameBytes = 64 << 10
     /// The size of a preallocated buffer, unless a single frame is larger.
     private static let preallocationBytes = 256 << 10
 
     package var maxLength: Int
+    /// Frames up to this length get a full-size buffer immediately.
+    private let trustedLength: Int
     private let buffers: BufferPool
     /// The size of the last complete frame, length field included.
     private var lastFrameBytes = 0
@@ -54,8 +55,9 @@ package struct FrameAssembler: ~Copyable {
     /// yet.
     package var pendingFrameBytes: Int { partial == nil ? 0 : frameBytes - 4 }
 
-    package init(maxLength: Int, buffers: BufferPool) {
+    package init(maxLength: Int, trustedLength: Int = FrameAssembler.defaultTrustedLength, buffers: BufferPool) {
         self.maxLength = maxLength
+        self.trustedLength = trustedLength
         self.buffers = buffers
     }
 
@@ -70,7 +72,9 @@ package struct FrameAssembler: ~Copyable {
             let limit = Swift.min(partial.capacity, partialStart + frameBytes)
             return ReceiveTarget(partial, offset: offset, capacity: limit - offset)
         }
-        guard lengthPrefix.isEmpty, FrameAssembler.preallocationFrameSizes.contains(lastFrameBytes) else { return nil }
+        guard lastFrameBytes >= FrameAssembler.minPreallocationFrameBytes, lastFrameBytes <= trustedLength,
+            lengthPrefix.isEmpty
+        else { return nil }
         let count = Swift.max(1, FrameAssembler.preallocationBytes / lastFrameBytes) * lastFrameBytes
         return ReceiveTarget(buffers.allocate(capacity: count), offset: 0, capacity: count)
     }
@@ -139,7 +143,7 @@ package struct FrameAssembler: ~Copyable {
             partialStart = bytes.offset
             return
         }
-        let capacity = Swift.min(frameBytes, Swift.max(FrameAssembler.trustedLength, bytes.count * 2))
+        let capacity = Swift.min(frameBytes, Swift.max(trustedLength, bytes.count * 2))
         let memory = buffers.allocate(capacity: Swift.max(capacity, 4))
         memory.copy(bytes, to: 0)
         partial = memory

@@ -62,7 +62,8 @@ package final class Channel: TransportHandler {
         self.loop = loop
         self.network = network
         self.settings = settings
-        assembler = FrameAssembler(maxLength: settings.maxResponseBytes, buffers: loop.buffers)
+        assembler = FrameAssembler(
+            maxLength: settings.maxResponseBytes, trustedLength: settings.trustedResponseBytes, buffers: loop.buffers)
     }
 
     /// The number of queued and in-flight requests.

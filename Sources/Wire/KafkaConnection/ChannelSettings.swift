@@ -1,6 +1,7 @@
 // Settings for outgoing Kafka connections.
 
 import Basics
+import Environment
 
 /// A channel's client identity and limits.
 package struct ChannelSettings: Sendable {
@@ -17,6 +18,8 @@ package struct ChannelSettings: Sendable {
     package var maxUnsentBytes = 8 << 20
     /// A larger response closes the channel.
     package var maxResponseBytes = 256 << 20
+    /// A response up to this size gets its whole buffer at once. The first part of a larger one is copied.
+    package var trustedResponseBytes = FrameAssembler.defaultTrustedLength
     /// The maximum time from `open` until the channel is ready.
     package var setupTimeout = Duration.seconds(10)
     /// Traffic counters to update.

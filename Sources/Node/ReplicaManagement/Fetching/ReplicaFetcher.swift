@@ -13,6 +13,7 @@
 
 import Balance
 import Basics
+import Bytes
 import ClusterImage
 import Configuration
 import Controller
@@ -233,6 +234,7 @@ final class ReplicaFetcher {
         var connection = ChannelSettings()
         connection.clientId = "broker-\(service.node.nodeId)-fetcher-\(loop.index)"
         connection.maxResponseBytes = max(connection.maxResponseBytes, settings.maxResponseBytes)
+        connection.trustedResponseBytes = BufferPool.largestBlock
         let channel = Channel(
             SocketAddress(host: endpoint.host, port: endpoint.port), on: loop,
             network: service.node.network(of: service.node.configuration.interBrokerListener), settings: connection)

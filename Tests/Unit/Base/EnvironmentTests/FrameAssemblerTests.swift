@@ -44,12 +44,14 @@ import Testing
         }
     }
 
-    @Test func `large frames after the first are not copied`() throws {
-        let payload = [UInt8](repeating: 7, count: 65_700)
-        let stream = framed(Array(repeating: payload, count: 12))
-        var assembler = FrameAssembler(maxLength: 100_000, buffers: BufferPool(maxIdleBytes: 1 << 20))
-        try assembler.receive(ByteSlice(Array(stream.prefix(65_704))), isInTarget: false) { _ in }
-        var position = 65_704
+    @Test(arguments: [(65_700, 12), (1_200_000, 3)])
+    func `large frames after the first are not copied`(length: Int, count: Int) throws {
+        let payload = [UInt8](repeating: 7, count: length)
+        let stream = framed(Array(repeating: payload, count: count))
+        var assembler = FrameAssembler(
+            maxLength: length, trustedLength: 2 << 20, buffers: BufferPool(maxIdleBytes: 1 << 20))
+        var position = length + 4
+        try assembler.receive(ByteSlice(Array(stream.prefix(position))), isInTarget: false) { _ in }
         var delivered = 0
         while position < stream.count {
             let offered = assembler.receiveTarget()
@@ -63,7 +65,7 @@ import Testing
             }
             position += chunk.count
         }
-        #expect(delivered == 11)
+        #expect(delivered == count - 1)
         #expect(assembler.bufferedBytes == 0)
     }
 
@@ -81,6 +83,6 @@ import Testing
     @Test func `memory use depends on received bytes, not the declared length`() throws {
         var assembler = FrameAssembler(maxLength: 1 << 30, buffers: BufferPool(maxIdleBytes: 0))
         try assembler.receive(ByteSlice([0x3f, 0, 0, 0, 1, 2, 3]), isInTarget: false) { _ in }
-        #expect(assembler.bufferedBytes <= 2 * FrameAssembler.trustedLength)
+        #expect(assembler.bufferedBytes <= 2 * FrameAssembler.defaultTrustedLength)
     }
 }
