@@ -14,9 +14,14 @@ import CoordinatorKit
 import KafkaProtocol
 
 extension GroupCoordinator {
-    /// Deletes expired offsets and groups.
+    /// Deletes the expired offsets and groups among the next few groups.
     mutating func expire(_ moment: Moment, result: inout GroupResult) {
-        for groupId in groupIds {
+        if expirySweep.needsStart(at: moment.now) {
+            expirySweep.start(unsortedGroupIds, repeatingAt: moment.now + settings.offsetsRetentionCheckInterval)
+        }
+        var work = 0
+        while work < ExpirySweep.stepSize, let groupId = expirySweep.next() {
+            work += offsets[groupId].values.reduce(1) { $0 + $1.count }
             let isEmpty =
                 classicGroups[groupId].map { $0.isEmpty && $0.pendingMembers.isEmpty }
                 ?? consumerGroups[groupId]?.isEmpty
@@ -26,6 +31,7 @@ extension GroupCoordinator {
             removeGroupMetadata(groupId, result: &result, moment: moment)
             result.endPart()
         }
+        expirySweep.endStep(at: moment.now)
     }
 
     /// Deletes the offsets of topics that were deleted while the groups had no coordinator. A topic may have been

@@ -52,12 +52,12 @@ extension GroupCoordinator {
         do throws(GroupError) {
             if let error = ShareGroup.requestError(for: request, settings: settings) { throw error }
             let groupId = request.groupId
-            let known = shareGroups[groupId]
+            // A copy with the timers and history would make every heartbeat copy those of all members.
+            let known = shareGroups[groupId]?.withoutTimers
             try checkShareGroup(groupId, mayBeNew: request.memberEpoch == ShareGroupMember.joinEpoch)
-            var group = known ?? ShareGroup(id: groupId)
-            let count = result.records.count
             // Remove the group from the dictionary, or each mutation would trigger a copy-on-write.
-            shareGroups[groupId] = nil
+            var group = shareGroups.removeValue(forKey: groupId) ?? ShareGroup(id: groupId)
+            let count = result.records.count
             defer {
                 if known != nil || result.records.count > count { shareGroups[groupId] = group }
                 if result.records.count > count {
@@ -68,7 +68,7 @@ extension GroupCoordinator {
             let (response, initialization) = try group.heartbeat(
                 request, client: client, context: context(moment), result: &result)
             if result.records.count > count {
-                committedView.savePrevious(groupId, group: known.map { .share($0.withoutTimers) } ?? .missing)
+                committedView.savePrevious(groupId, group: known.map { .share($0) } ?? .missing)
             }
             result.respond(token, reply: ShareHeartbeatReply(response: response, initialization: initialization))
         } catch {

@@ -37,7 +37,7 @@ package struct GroupCoordinator: CoordinatorCore {
     /// Receives each history event with its group ID, for the debug log. It must not affect the coordinator.
     package var eventObserver: (@Sendable (String, GroupEvent) -> Void)?
     private var deadlines = DeadlineQueue<String>()
-    private var nextExpiryCheck: Instant?
+    var expirySweep = ExpirySweep()
 
     package init(image: ClusterImage, settings: GroupSettings) {
         contextStorage = GroupContextStorage(image: image, settings: settings)
@@ -115,9 +115,10 @@ package struct GroupCoordinator: CoordinatorCore {
     }
 
     /// The IDs of all groups, sorted.
-    var groupIds: [String] {
-        (Array(classicGroups.keys) + Array(consumerGroups.keys) + Array(shareGroups.keys) + Array(streamsGroups.keys))
-            .sorted()
+    var groupIds: [String] { unsortedGroupIds.sorted() }
+
+    var unsortedGroupIds: [String] {
+        Array(classicGroups.keys) + Array(consumerGroups.keys) + Array(shareGroups.keys) + Array(streamsGroups.keys)
     }
 
     /// Reschedules a changed group's deadline and revokes its heartbeat leases, whose cached responses may be stale.
@@ -151,12 +152,12 @@ package struct GroupCoordinator: CoordinatorCore {
             result.endPart()
         }
         removeOffsetsOfDeletedTopics(&result, moment: moment)
-        nextExpiryCheck = moment.now + settings.offsetsRetentionCheckInterval
+        expirySweep.schedule(at: moment.now + settings.offsetsRetentionCheckInterval)
         return result
     }
 
     package var nextDeadline: Instant? {
-        guard let nextExpiryCheck else { return deadlines.earliest }
+        guard let nextExpiryCheck = expirySweep.deadline else { return deadlines.earliest }
         return deadlines.earliest.map { min($0, nextExpiryCheck) } ?? nextExpiryCheck
     }
 
@@ -184,10 +185,7 @@ package struct GroupCoordinator: CoordinatorCore {
             handleGroupChange(groupId)
             result.endPart()
         }
-        if let due = nextExpiryCheck, due <= moment.now {
-            nextExpiryCheck = moment.now + settings.offsetsRetentionCheckInterval
-            expire(moment, result: &result)
-        }
+        if let due = expirySweep.deadline, due <= moment.now { expire(moment, result: &result) }
         return result
     }
 
@@ -214,15 +212,17 @@ package struct GroupCoordinator: CoordinatorCore {
             // Most images change neither topics nor settings, so groups keep their heartbeat leases.
             if hasNewSettings || !changes.names.isEmpty {
                 streamsTopicsChanged(changes, hasNewSettings: hasNewSettings)
-                for groupId in consumerGroups.keys.sorted() {
+                var affected: [String] = []
+                for groupId in Array(consumerGroups.keys) {
                     let isAffected = consumerGroups[groupId]?.topicsChanged(changes, image: image) ?? false
-                    if isAffected || hasNewSettings { handleGroupChange(groupId) }
+                    if isAffected || hasNewSettings { affected.append(groupId) }
                 }
+                for groupId in affected.sorted() { handleGroupChange(groupId) }
             }
         }
         applyConfigurations(of: all.groups, from: before, moment: moment, result: &result)
         guard !offsets.isEmpty, !all.deletedTopics.isEmpty else { return result }
-        for groupId in offsets.groups.sorted() {
+        for groupId in offsets.groups(withTopic: { all.deletedTopics[$0] != nil }).sorted() {
             for id in offsets.partitions(of: groupId) where all.deletedTopics[id.topic] != nil {
                 removeOffset(groupId, id: id, result: &result, moment: moment)
                 result.endPart()

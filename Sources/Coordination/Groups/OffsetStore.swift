@@ -74,6 +74,15 @@ package struct OffsetStore: Sendable {
     /// The groups with committed or pending offsets.
     package var groups: Set<String> { Set(committed.keys).union(openTransactions.keys) }
 
+    /// The groups with a committed or pending offset in a topic that matches.
+    func groups(withTopic matches: (String) -> Bool) -> Set<String> {
+        var found: Set<String> = []
+        for byGroup in [committed] + Array(pending.values) {
+            for (group, topics) in byGroup where topics.keys.contains(where: matches) { found.insert(group) }
+        }
+        return found
+    }
+
     /// The partitions for which `group` has a committed or pending offset.
     package func partitions(of group: String) -> [TopicPartition] {
         var found: Set<TopicPartition> = []

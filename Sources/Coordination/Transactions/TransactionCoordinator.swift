@@ -77,7 +77,7 @@ package struct TransactionCoordinator: CoordinatorCore {
     /// Transactional IDs whose prepare record is not committed yet, with its batch number, oldest first.
     private var uncommitted: [(batch: UInt64, transactionalId: String)] = []
     private var effects: [TransactionEffect] = []
-    private var nextExpiryCheck: Instant?
+    private var expirySweep = ExpirySweep()
 
     package init(_ settings: TransactionSettings) { self.settings = settings }
 
@@ -209,12 +209,12 @@ package struct TransactionCoordinator: CoordinatorCore {
             setDeadline(id, transaction: transaction, moment: moment)
             if transaction.state.isEnding { requestMarkers(id) }
         }
-        nextExpiryCheck = moment.now + settings.idExpirationCheckInterval
+        expirySweep.schedule(at: moment.now + settings.idExpirationCheckInterval)
         return TransactionResult()
     }
 
     package var nextDeadline: Instant? {
-        [deadlines.earliest, waiting.first?.deadline, nextExpiryCheck].compactMap(\.self).min()
+        [deadlines.earliest, waiting.first?.deadline, expirySweep.deadline].compactMap(\.self).min()
     }
 
     package mutating func tick(_ moment: Moment) -> TransactionResult {
@@ -227,25 +227,32 @@ package struct TransactionCoordinator: CoordinatorCore {
             effects.append(.abort(transactionalId: id, start: transaction.startMs))
             deadlines.set(id, instant: moment.now + TransactionCoordinator.abortInterval)
         }
-        if let due = nextExpiryCheck, due <= moment.now {
-            nextExpiryCheck = moment.now + settings.idExpirationCheckInterval
-            expire(&result, moment: moment)
-        }
+        if let due = expirySweep.deadline, due <= moment.now { expire(&result, moment: moment) }
         return result
     }
 
-    /// Deletes transactional IDs that have been idle for `idExpiration`. Their producers must call InitProducerId
-    /// again.
+    /// Deletes the next few transactional IDs that have been idle for `idExpiration`. Their producers must call
+    /// InitProducerId again.
     private mutating func expire(_ result: inout TransactionResult, moment: Moment) {
         let limit = settings.idExpiration.wholeMilliseconds
-        for (id, transaction) in transactions.sorted(by: { $0.key < $1.key }) where transaction.state.hasNoTransaction {
+        func isExpired(_ transaction: Transaction) -> Bool {
             let (age, didOverflow) = moment.expiryClock.milliseconds.subtractingReportingOverflow(
                 transaction.lastUpdateMs)
-            guard !didOverflow, age >= limit else { continue }
+            return transaction.state.hasNoTransaction && !didOverflow && age >= limit
+        }
+        if expirySweep.needsStart(at: moment.now) {
+            let expired = transactions.compactMap { isExpired($0.value) ? $0.key : nil }
+            expirySweep.start(expired, repeatingAt: moment.now + settings.idExpirationCheckInterval)
+        }
+        for _ in 0..<ExpirySweep.stepSize {
+            guard let id = expirySweep.next() else { break }
+            // The ID may have been used since the sweep started.
+            guard let transaction = transactions[id], isExpired(transaction) else { continue }
             replace(id, with: nil)
             result.records.append(TransactionRecord(id, value: nil, version: 0))
             result.endPart()
         }
+        expirySweep.endStep(at: moment.now)
     }
 }
 

@@ -32,7 +32,11 @@ extension ConsumerGroup {
     /// metadata or regex subscriptions.
     @discardableResult
     package mutating func topicsChanged(_ changes: TopicChanges, image: ClusterImage) -> Bool {
-        let isAffected = changes.names.contains { subscribedTopics[$0] != nil }
+        // A failover changes thousands of topics, and every group is asked.
+        let isAffected =
+            changes.names.count < subscribedTopics.count
+            ? changes.names.contains { subscribedTopics[$0] != nil }
+            : subscribedTopics.keys.contains { changes.names.contains($0) }
         if isAffected { refreshAt = nil }
         if changes.hasNewTopics { newTopicsVersion = image.endOffset.rawValue }
         // A regex subscription may match a new topic.

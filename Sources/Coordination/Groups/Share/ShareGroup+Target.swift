@@ -109,6 +109,8 @@ extension ShareGroup {
         var startOffsets: [Uuid: [Int32: Int64?]] = [:]
         for name in subscribedTopics.keys.sorted() {
             guard let topic = context.image.topic(named: name) else { continue }
+            // The usual case. Comparing the sets would make every heartbeat visit every partition.
+            if partitions.initialized[topic.id]?.partitions.count == topic.partitions.count { continue }
             let begun = next.markInitializing(topic, besides: Set((attempts[topic.id] ?? [:]).keys))
             guard !begun.isEmpty else { continue }
             startOffsets[topic.id] = begun

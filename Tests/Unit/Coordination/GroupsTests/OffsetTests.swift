@@ -158,6 +158,18 @@ import Testing
         #expect(coordinator.reloaded().core.nextDeadline != nil && coordinator.reloaded().state == "Dead")
     }
 
+    @Test func `offsets of many groups expire in steps, unless they are committed in between`() {
+        let coordinator = Self.expiring()
+        let groups = (1000..<1000 + ExpirySweep.stepSize).map { "g\($0)" }
+        for group in groups { #expect(coordinator.commit(1, group: group) == .none) }
+        coordinator.advance(Self.hour + Self.hour)
+        // A group and its offset each count as one unit of work.
+        #expect(groups.count { coordinator.fetch(group: $0) == "1" } == ExpirySweep.stepSize / 2)
+        #expect(coordinator.commit(2, group: "g1200") == .none)
+        coordinator.advance(.milliseconds(1))
+        #expect(groups.filter { coordinator.fetch(group: $0) != "-1" } == ["g1200"])
+    }
+
     @Test func `dead-letter replay offsets are kept as long as their topic`() {
         let coordinator = Self.expiring()
         for topic in ["t", "u"] { #expect(coordinator.commit(1, topic: topic, group: "t.redrive") == .none) }

@@ -182,6 +182,16 @@ import Transactions
         #expect(harness.add([0], producer) == .invalidProducerIdMapping)
     }
 
+    @Test func `transactional IDs expire in steps, unless they are used in between`() {
+        var harness = Harness()
+        for number in 1000..<1000 + 2 * ExpirySweep.stepSize { _ = harness.initProducerId("t\(number)") }
+        harness.advanceClock(8 * 24 * 3_600_000)
+        #expect(harness.transactions.count == ExpirySweep.stepSize)
+        _ = harness.initProducerId("t1500")
+        harness.advanceClock(1)
+        #expect(Array(harness.transactions.keys) == ["t1500"])
+    }
+
     @Test func `an epoch bump can be retried after coordinator failover`() {
         var harness = Harness()
         let producer = harness.initProducerId().identity
