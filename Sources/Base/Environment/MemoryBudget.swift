@@ -42,12 +42,16 @@ package final class MemoryBudget: Sendable {
         case deduplication
         /// The group offsets of mirrors' sources, until the records before them have been copied.
         case mirroredOffsets
+        /// The state of idempotent and transactional producers in each log. It is never refused, only evicted.
+        case producers
 
         fileprivate var isHeldIndefinitely: Bool {
             switch self {
             case .publishes, .appends, .reads, .deadLetters, .delayedWrites, .delayedReleases, .management, .mirrors:
                 false
-            case .deliveries, .unacked, .priorityIndexes, .temporaryMessages, .deduplication, .mirroredOffsets: true
+            case .deliveries, .unacked, .priorityIndexes, .temporaryMessages, .deduplication, .mirroredOffsets,
+                .producers:
+                true
             }
         }
 
@@ -58,7 +62,7 @@ package final class MemoryBudget: Sendable {
             case .temporaryMessages: 3
             case .management, .deliveries, .deduplication, .reads: 4
             case .publishes, .appends, .deadLetters, .delayedWrites, .delayedReleases, .priorityIndexes, .mirrors,
-                .mirroredOffsets:
+                .mirroredOffsets, .producers:
                 8
             }
         }
@@ -77,7 +81,7 @@ package final class MemoryBudget: Sendable {
     private let isFixed: Bool
     private let currentLimit: Atomic<Int>
     /// The bytes in use, indexed by `Use`. Totals are computed on demand, so that a reservation is one atomic addition.
-    private let usage = InlineArray<14, Atomic<Int>> { _ in Atomic(0) }
+    private let usage = InlineArray<15, Atomic<Int>> { _ in Atomic(0) }
 
     /// Unless `isFixed`, `limit` is 3/8 of the node's memory, and follows the memory that replicas leave.
     package init(limit: Int, isFixed: Bool = true) {

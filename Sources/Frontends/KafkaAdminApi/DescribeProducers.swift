@@ -40,7 +40,7 @@ enum DescribeProducersHandler {
 
 extension ProducerStates {
     fileprivate func describe() -> [DescribeProducersResponse.ProducerState] {
-        producers.sorted { $0.key < $1.key }.map { id, producer in
+        producers.map { id, producer in
             DescribeProducersResponse.ProducerState {
                 $0.producerId = id
                 $0.producerEpoch = Int32(clamping: producer.epoch)

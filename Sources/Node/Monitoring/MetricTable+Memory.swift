@@ -1,7 +1,9 @@
 // Metrics of the node's `MemoryBudget`.
 
 import Environment
+import Log
 import MetadataService
+import ReplicaManagement
 
 extension MetricTable {
     static let memory: [Metric] = [
@@ -10,6 +12,14 @@ extension MetricTable {
             sample in
             MemoryBudget.Use.allCases.map { LabeledValue($0.label, value: sample.node.memory.usedBytes(of: $0)) }
         },
+        .counter(
+            "martlet_producers_evicted_total",
+            help: "Idle producers evicted from a partition replica because producer state filled its memory share."
+        ) { $0.replicas.local.producerMemory.evictedCount },
+        .gauge(
+            "martlet_producer_state_incomplete_seconds",
+            help: "How much longer an evicted producer may retry a batch, which would be stored twice."
+        ) { $0.replicas.local.producerMemory.incompleteTime(at: $0.node.environment.clock.now) },
     ]
 }
 

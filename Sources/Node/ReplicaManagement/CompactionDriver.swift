@@ -1,6 +1,9 @@
-// Schedules log compaction, like Kafka's log cleaner. The driver selects the dirtiest log, compacts it in steps on the
+// Schedules log compaction, like Kafka's log cleaner. The driver compacts the dirtiest logs first, in steps on the
 // thread pool, and delays the steps so that the total I/O stays within `log.cleaner.io.max.bytes.per.second`. Up to
 // `log.cleaner.threads` logs are compacted concurrently.
+//
+// A search for dirty logs and a write of the cleaner checkpoint both visit every log of the node. They therefore happen
+// once for all logs that a search has found, and again every `log.cleaner.backoff.ms`, instead of once per compaction.
 //
 // Owner: the controller loop, which is event loop 0 on every node. A compaction is aborted between steps if the node
 // shuts down, the topic is deleted, or its cleanup policy no longer includes `compact`. Segments that were already
@@ -19,6 +22,10 @@ final class CompactionDriver {
     private let loop: any EventLoop
     private var limiter = ByteRateLimiter()
     private var isSearching = false
+    /// The logs from the last search that are still to be compacted, with the dirtiest last.
+    private var candidates: [TopicPartition] = []
+    /// The next compaction needs a new search, because other logs may have become dirtier than the candidates.
+    private var areCandidatesStale = false
 
     init(service: ReplicaService, loop: any EventLoop) {
         self.service = service
@@ -39,9 +46,16 @@ final class CompactionDriver {
     private func scheduleSearch() {
         let backoff = service.setting(BrokerKeys.logCleanerBackoffMs)
         _ = loop.schedule(at: loop.now + .milliseconds(max(backoff, 1))) {
+            self.areCandidatesStale = true
+            self.saveProgress()
             self.findLogToCompact()
             if !self.isStopping { self.scheduleSearch() }
         }
+    }
+
+    private func saveProgress() {
+        guard !isStopping, replicas.state.withLock({ $0.hasUnsavedCompactions }) else { return }
+        service.node.environment.pool.run { [replicas] in replicas.saveCompactionProgress() }
     }
 
     /// Selects a log on the thread pool, unless the maximum number of compactions is already running.
@@ -54,16 +68,23 @@ final class CompactionDriver {
             loadFactor: service.setting(BrokerKeys.logCleanerIoBufferLoadFactor),
             seed: (service.node.environment.random.next(), service.node.environment.random.next()))
         let confinedSelf = Confined(self, to: loop)
+        let known = areCandidatesStale ? [] : candidates
+        areCandidatesStale = false
         service.node.environment.pool.run { [replicas, loop] in
-            let run = replicas.beginCompaction(offsetMap)
-            loop.post { confinedSelf.value.handleSearchResult(run) }
+            var remaining = known.isEmpty ? replicas.logsToCompact() : known
+            var run: CompactionRun?
+            while run == nil, let id = remaining.popLast() {
+                run = replicas.beginCompaction(of: id, offsetMap: offsetMap)
+            }
+            loop.post { [run, remaining] in confinedSelf.value.handleSearchResult(run, remaining: remaining) }
         }
     }
 
-    private func handleSearchResult(_ run: CompactionRun?) {
+    private func handleSearchResult(_ run: CompactionRun?, remaining: [TopicPartition]) {
         precondition(isSearching, "a compaction search finished, but none was running")
         isSearching = false
-        guard let run else { return }
+        candidates = remaining
+        guard let run else { return saveProgress() }
         advance(run)
         findLogToCompact()
     }
@@ -80,6 +101,7 @@ final class CompactionDriver {
 
     private func handleStep(_ run: CompactionRun, progress: CompactionStepResult) {
         guard case .inProgress(let bytes) = progress else {
+            if candidates.isEmpty { saveProgress() }
             // After a failure, wait for the next periodic search instead of retrying immediately.
             if case .done = progress { findLogToCompact() }
             return
@@ -101,29 +123,43 @@ enum CompactionStepResult: Sendable {
 }
 
 extension LocalReplicas {
-    /// Starts compacting the dirtiest log. Returns nil if no log is dirty enough. Runs on the thread pool.
-    func beginCompaction(_ offsetMap: CompactionRun.OffsetMapOptions) -> CompactionRun? {
-        let busy = compactions.map(\.log.partition)
+    /// Returns the logs that are dirty enough to compact, with the dirtiest last. Runs on the thread pool.
+    func logsToCompact() -> [TopicPartition] {
         let now = maintenance.time()
-        var candidates: [(partition: Partition, range: CleanableRange)] = []
-        for entry in allReplicas(where: \.log.configuration.isCompacted) where !busy.contains(entry.id) {
-            let log = entry.partition.log
-            let configuration = log.configuration
-            let compaction = log.compaction
-            guard configuration.isCompacted, !compaction.isUncleanable, !compaction.isPaused, !compaction.isReclaiming
-            else { continue }
-            handlingCompactionErrors(log) { () throws(StorageError) in
-                let range = try log.cleanableRange(stable: entry.partition.lastStableOffset, now: now)
-                if range.needsCompaction(configuration) { candidates.append((entry.partition, range)) }
-            }
+        let dirty = allReplicas(where: \.log.configuration.isCompacted).compactMap { entry in
+            rangeToCompact(of: entry.partition, now: now).map { (id: entry.id, range: $0) }
         }
-        guard let index = CleanableRange.dirtiest(candidates.map(\.range)) else { return nil }
-        let (partition, range) = candidates[index]
+        return CleanableRange.dirtiestFirst(dirty.map(\.range)).reversed().map { dirty[$0].id }
+    }
+
+    /// Returns nil unless the replica's log needs compaction, and may be compacted now.
+    private func rangeToCompact(of partition: Partition, now: Timestamp) -> CleanableRange? {
+        let log = partition.log
+        let configuration = log.configuration
+        let compaction = log.compaction
+        guard configuration.isCompacted, !compaction.isUncleanable, !compaction.isPaused, !compaction.isReclaiming,
+            !compactions.contains(where: { $0.log.partition == log.partition })
+        else { return nil }
+        var found: CleanableRange?
+        handlingCompactionErrors(log) { () throws(StorageError) in
+            let range = try log.cleanableRange(stable: partition.lastStableOffset, now: now)
+            if range.needsCompaction(configuration) { found = range }
+        }
+        return found
+    }
+
+    /// Starts compacting the log of `id`. Returns nil if that fails or is no longer needed. Runs on the thread pool.
+    func beginCompaction(of id: TopicPartition, offsetMap: CompactionRun.OffsetMapOptions) -> CompactionRun? {
+        let now = maintenance.time()
+        guard let (partition, directory) = state.withLock({ $0.replicas[id] }), !directory.health.isOffline,
+            let range = rangeToCompact(of: partition, now: now)
+        else { return nil }
         var run: CompactionRun?
         handlingCompactionErrors(partition.log) { () throws(StorageError) in
-            // Write the checkpoints first: compaction leaves offset gaps, which recovery accepts only below the
-            // recovery point.
-            try self.writeCheckpoints()
+            // Compaction leaves offset gaps, which recovery accepts only below the checkpointed recovery point.
+            if !directory.hasCheckpointed(range.end, of: id, topicId: partition.topicId) {
+                try self.writeCheckpoints(of: directory)
+            }
             run = try CompactionRun(partition.log, range: range, offsetMap: offsetMap, now: now)
         }
         if let run { state.withLock { $0.compactions.append(run) } }
@@ -153,7 +189,7 @@ extension LocalReplicas {
                 return
             }
             run.log.recordCompacted(below: cleaned, by: run)
-            try self.writeCleanerCheckpoint()
+            self.state.withLock { $0.hasUnsavedCompactions = true }
             let totals = run.totals
             self.logger.info(
                 "log", message: "compacted",
@@ -165,6 +201,19 @@ extension LocalReplicas {
         }
         if case .inProgress = progress {} else { abortCompaction(run) }
         return progress
+    }
+
+    /// Writes the cleaner checkpoints if a compaction has finished since the last call. After a crash, compactions that
+    /// were not saved are repeated. Runs on the thread pool.
+    func saveCompactionProgress() {
+        guard state.withLock({ exchange(&$0.hasUnsavedCompactions, with: false) && !$0.isClosed }) else { return }
+        do throws(StorageError) {
+            try writeCleanerCheckpoint()
+        } catch {
+            state.withLock { $0.hasUnsavedCompactions = true }
+            logger.error(
+                "log", message: "cannot write the cleaner checkpoint; will retry", fields: [("reason", "\(error)")])
+        }
     }
 
     /// Runs `body` and logs any error. Corruption marks the log as uncleanable until the node restarts. After a file

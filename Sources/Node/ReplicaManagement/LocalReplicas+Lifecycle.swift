@@ -227,6 +227,7 @@ extension LocalReplicas {
     package func closeLogs() throws(StorageError) {
         var failures: [StorageError] = []
         for run in compactions { abortCompaction(run) }
+        saveCompactionProgress()
         // Directory moves resume at the next startup.
         for id in futures.movingPartitions { futures.future(of: id)?.future.log.endMaintenance() }
         for entry in allReplicas() { entry.partition.log.endMaintenance() }

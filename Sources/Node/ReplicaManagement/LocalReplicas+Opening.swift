@@ -206,9 +206,12 @@ extension LocalReplicas {
             partition: id, directory: path, fileSystem: directory.fileSystem, configuration: configuration,
             isClean: history.isClean, recoveryPoint: checkpoints.recoveryPoints[id] ?? .zero,
             unsynced: checkpoints.unsynced, handles: handles, progress: progress)
+        loader.producerLimit = ProducerReplayLimit(producerMemory)
+        defer { loader.producerLimit?.finish() }
         let log = try loader.load(
             startOffset: checkpoints.startOffsets[id] ?? .zero, highWatermark: highWatermark,
             mayBeInBucket: mayBeInBucket)
+        producerMemory.register(log)
         log.recordCompacted(below: checkpoints.cleanedOffsets[id])
         logRecovery(loader.recovery, of: log)
         let previous = PreviousLogState(

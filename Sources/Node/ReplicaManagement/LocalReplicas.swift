@@ -79,6 +79,8 @@ package final class LocalReplicas: Sendable {
                     "a log must not have concurrent compactions")
             }
         }
+        /// A compaction has finished since the cleaner checkpoints were written.
+        var hasUnsavedCompactions = false
         var futures = FutureReplicas.State()
         var recovery = MissingRecordRecovery.State()
         var isClosed = false
@@ -127,6 +129,7 @@ package final class LocalReplicas: Sendable {
     let progress: RecoveryProgress
     package let traffic = TrafficTable()
     package let deduplication: DeduplicationMemory
+    package let producerMemory: ProducerMemory
     package let maintenance: LogMaintenance
     /// Called on any thread when a replica's transition to leader completes only after the metadata has been applied.
     package let onDelayedLeadership = Mutex<(@Sendable () -> Void)?>(nil)
@@ -155,6 +158,7 @@ package final class LocalReplicas: Sendable {
         var random = RandomSourceGenerator(environment.random)
         incarnation = Uuid.random(using: &random)
         deduplication = DeduplicationMemory(memory)
+        producerMemory = ProducerMemory(memory, pool: environment.pool, logger: logger)
         handles = SegmentHandles(limit: node[BrokerKeys.maxOpenSegments])
         maintenance = LogMaintenance(
             environment: environment, logger: logger, directories: directories.map(\.health),

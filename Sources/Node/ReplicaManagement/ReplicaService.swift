@@ -100,20 +100,12 @@ package final class ReplicaService: Sendable {
         sendDirectoryAssignments()
         let configuration = node.configuration
         for directory in local.directories { scheduleCheckpoint(of: directory) }
-        node.every(.milliseconds(configuration[BrokerKeys.producerIdExpirationCheckIntervalMs])) {
-            self.expireProducers()
-        }
+        scheduleProducerExpiry(every: .milliseconds(configuration[BrokerKeys.producerIdExpirationCheckIntervalMs]))
         node.every(ReplicationDamage.recheckInterval) { self.damage.recheck() }
         node.every(maxReplicaLag / 2) { self.proposeInSyncChanges() }
         startDiskSpaceChecks()
         startMaintenance()
         startPendingDirectoryMoves()
-    }
-
-    private func expireProducers() {
-        let limit = Duration.milliseconds(setting(BrokerKeys.producerIdExpirationMs))
-        let now = local.maintenance.time()
-        for replica in view.replicas { replica.log.expireProducers(at: now, after: limit) }
     }
 
     /// Connections to other brokers for background work, confined to the controller loop. Nil before `connect`.

@@ -96,7 +96,7 @@ extension PartitionLog {
             let id = batch.header.producerId
             replacedProducers.append((id, producers.producers[id]))
             touchesTransactions = touchesTransactions || batch.header.isTransactional
-            return producers.record(batch)
+            return producers.record(batch, at: now)
         }
     }
 
@@ -230,6 +230,7 @@ extension PartitionLog {
                 readers.published.lastAppend = (plan.firstOffset, plan.firstPosition)
             }
         }
+        if !plan.replacedProducers.isEmpty { enforceProducerLimit() }
         let byteCount = plan.byteCount
         guard byteCount > 0 else { return }
         let isFirstUnsynced = recoveryPoint >= plan.firstOffset

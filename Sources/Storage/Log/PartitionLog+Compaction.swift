@@ -81,8 +81,9 @@ extension PartitionLog {
 
     /// The last batch of each known producer.
     func lastBatches() -> [Int64: CompactionRules.LastBatch] {
-        producers.producers.mapValues { producer in
-            CompactionRules.LastBatch(offset: producer.batches.last?.lastOffset, epoch: producer.epoch)
+        producers.producers.reduce(into: [:]) { batches, entry in
+            batches[entry.key] = CompactionRules.LastBatch(
+                offset: entry.value.batches.last?.lastOffset, epoch: entry.value.epoch)
         }
     }
 

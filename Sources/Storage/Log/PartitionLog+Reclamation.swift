@@ -142,7 +142,7 @@ private struct ReclamationFilter {
     private var omitted: RecordBatch?
 
     init(_ states: ProducerStates) {
-        cachedBatches = Set(states.producers.values.lazy.flatMap(\.batches).map(\.lastOffset))
+        cachedBatches = Set(states.producers.lazy.flatMap(\.value.batches).map(\.lastOffset))
     }
 
     mutating func copy(_ segment: Segment, endingAt end: Offset, to output: inout CleanedSegment) throws(StorageError) {

@@ -46,6 +46,7 @@ extension PartitionLog {
             writer.pendingSnapshots = []
             storeFirstUnstable(of: writer.producers)
         }
+        enforceProducerLimit()
         durability.withLock { durability in
             durability.writtenEpochs = nil
             durability.directorySyncedAt = nil

@@ -19,6 +19,8 @@ extension PartitionLog {
         var tail: LogTail
         /// Producer state including planned batches. It is ahead of `tail` until the plan is published or rolled back.
         var producers: ProducerStates
+        /// Nil until the log is registered with `ProducerMemory`.
+        var producerCharge: ProducerCharge?
         var permits = TransactionPermits()
         /// Producer state at segment base offsets, which the next sync writes to `.snapshot` files.
         var pendingSnapshots: [(offset: Offset, producers: ProducerStates)] = []

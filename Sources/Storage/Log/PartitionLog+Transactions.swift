@@ -36,14 +36,6 @@ extension PartitionLog {
         }
     }
 
-    /// Expires producers that have been idle for `limit`.
-    package func expireProducers(at now: Timestamp, after limit: Duration) {
-        writer.withLock { writer in
-            writer.producers.expire(at: now, after: limit)
-            writer.permits.expire(at: now, after: limit)
-        }
-    }
-
     /// Determines whether a transactional batch needs coordinator verification before it is appended (KIP-890). If so,
     /// issues a permit (Kafka's verification guard), which the append must present. `isTransactionV2` means that the
     /// leader, not the client, adds the partition to the transaction. `sequence` is nil for a batch written by a
@@ -104,10 +96,10 @@ extension PartitionLog {
     ) throws(StorageError) -> [AbortedTransaction] {
         var found: [AbortedTransaction] = []
         for segment in view.segments[PartitionLog.segmentIndex(holding: offsets.lowerBound, in: view)...] {
-            for entry in try segment.abortedTransactions(mayWait: mayWait) {
-                if entry.lastOffset >= offsets.lowerBound, entry.firstOffset < offsets.upperBound {
-                    found.append(entry)
-                }
+            let entries = try segment.abortedTransactions(mayWait: mayWait)
+            let first = entries.partitionPoint { $0.lastOffset >= offsets.lowerBound }
+            for entry in entries[first...] {
+                if entry.firstOffset < offsets.upperBound { found.append(entry) }
                 if entry.lastStableOffset >= offsets.upperBound { return found }
             }
         }

@@ -101,11 +101,15 @@ extension PartitionLog {
             partition: partition, directory: directory, fileSystem: fileSystem, configuration: configuration,
             isClean: false, recoveryPoint: recoveryPoint, unsynced: .present, handles: handles)
         loader.isReload = true
+        loader.producerLimit = makeProducerReplayLimit()
+        defer { loader.producerLimit?.finish() }
         return try loader.load(startOffset: start)
     }
 
     private func adoptState(_ loaded: PartitionLog) {
-        let (tail, producers) = loaded.writer.withLock { ($0.tail, $0.producers) }
+        let tail = loaded.writer.withLock { $0.tail }
+        var producers = loaded.producers
+        producers.inheritRecency(from: self.producers)
         var (view, epochs) = loaded.readers.withLock { ($0.published, $0.epochs) }
         epochs.truncate(to: view.end)
         writer.withLock { writer in
@@ -113,6 +117,7 @@ extension PartitionLog {
             writer.producers = producers
             storeFirstUnstable(of: producers)
         }
+        enforceProducerLimit()
         // Newly found damage may have made the reloaded log shorter than requested.
         atomicRecoveryPoint.min(view.end.rawValue, ordering: .acquiringAndReleasing)
         readers.withLock { readers in

@@ -27,7 +27,7 @@ extension SegmentDump {
         let bytes = try content()
         if !json { try output.write("Dumping \(path)\n") }
         do {
-            for (id, producer) in try ProducerSnapshot.decode(bytes).producers.sorted(by: { $0.key < $1.key }) {
+            for (id, producer) in try ProducerSnapshot.decode(bytes).producers {
                 try show(id, producer: producer)
             }
         } catch let error as DecodeError {

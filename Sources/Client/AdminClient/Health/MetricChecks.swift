@@ -119,6 +119,10 @@ private struct MetricCheck: Sendable {
                 million IDs
                 """),
         MetricCheck(
+            metric: "martlet_producer_state_incomplete_seconds", severity: .warning, kind: "evicted-producers",
+            text: "has evicted the state of recently active producers, so their retries may be stored twice",
+            remedy: "reuse producers instead of creating one for each task, or raise martlet.memory.budget.bytes"),
+        MetricCheck(
             metric: "martlet_bucket_problem_seconds", severity: .degraded, kind: "bucket",
             text: "has a tiered storage problem: {cause}", remedy: "{remedy}",
             // Allow time for a failed request to be retried.

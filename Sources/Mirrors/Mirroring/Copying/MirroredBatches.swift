@@ -134,7 +134,7 @@ package struct MirroredBatches {
     package mutating func skip(to offset: Offset, aborting producers: ProducerStates, at time: Timestamp)
         throws(CopyObstacle)
     {
-        let open = producers.producers.filter { $0.value.transactionStart != .none }.sorted { $0.key < $1.key }
+        let open = producers.producers.filter { $0.value.transactionStart != .none }
         guard open.count <= offset - end else {
             throw .stop(
                 .diverged,

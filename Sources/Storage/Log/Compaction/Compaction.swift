@@ -77,9 +77,9 @@ package struct CleanableRange: Hashable, Sendable {
         end > firstDirty && dirtyBytes > 0 && (isOverdue || dirtyRatio > configuration.cleanableRatio)
     }
 
-    /// The index of the first range with the greatest `dirtyRatio`; nil if `ranges` is empty.
-    package static func dirtiest(_ ranges: [CleanableRange]) -> Int? {
-        ranges.indices.max { (ranges[$0].dirtyRatio, -$0) < (ranges[$1].dirtyRatio, -$1) }
+    /// The indices of `ranges` by descending `dirtyRatio`. Equal ratios keep their order.
+    package static func dirtiestFirst(_ ranges: [CleanableRange]) -> [Int] {
+        ranges.indices.sorted { (ranges[$0].dirtyRatio, -$0) > (ranges[$1].dirtyRatio, -$1) }
     }
 }
 

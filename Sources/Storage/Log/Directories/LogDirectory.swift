@@ -56,6 +56,8 @@ package final class LogDirectory: Sendable {
     private let lockContent: Mutex<ByteSlice>
     /// Held while checkpoints are written. The value tracks whether the `believed-time` file exists.
     let checkpointLock: Mutex<Bool>
+    /// The content of the recovery point checkpoint; nil until this process has written it, and after a failed write.
+    private let durableRecoveryPoints = Mutex<(offsets: [TopicPartition: Offset], topicIds: [String: Uuid])?>(nil)
 
     /// Creates the directory if necessary and locks it. Throws `.file` with kind `.locked` if another process holds the
     /// lock.
@@ -361,6 +363,7 @@ package final class LogDirectory: Sendable {
                 hasTrustedTimeFile = true
             }
             let checkpoints = collect()
+            durableRecoveryPoints.withLock { $0 = nil }
             for (name, offsets) in [
                 (LogDirectory.recoveryPoints, checkpoints.recoveryPoints),
                 (LogDirectory.highWatermarks, checkpoints.highWatermarks),
@@ -369,11 +372,20 @@ package final class LogDirectory: Sendable {
                 try OffsetCheckpoint(offsets, topicIds: checkpoints.topicIds).write(
                     to: name, in: path, fileSystem: fileSystem)
             }
+            durableRecoveryPoints.withLock { $0 = (checkpoints.recoveryPoints, checkpoints.topicIds) }
             if trusted == nil, hasTrustedTimeFile {
                 try fileSystem.storage.remove(path + "/" + LogDirectory.trustedTimeName)
                 hasTrustedTimeFile = false
             }
         }
+    }
+
+    /// Whether the checkpointed recovery point of a log is known to be at least `offset`. Waits for a running write.
+    package func hasCheckpointed(_ offset: Offset, of partition: TopicPartition, topicId: Uuid) -> Bool {
+        guard let durable = checkpointLock.withLock({ _ in durableRecoveryPoints.withLock { $0 } }) else {
+            return false
+        }
+        return durable.topicIds[partition.topic] == topicId && durable.offsets[partition] ?? .none >= offset
     }
 
     /// Writes the cleaner offset checkpoint, which changes only after a compaction.

@@ -68,6 +68,8 @@ package struct LogLoader {
     private static let maxScannedOpen = 8
     /// The producer state at the end of the scanned segments; nil before the first scan.
     private var producers: ProducerStates?
+    /// Without it, the state of every producer in the log is kept.
+    package var producerLimit: ProducerReplayLimit?
 
     /// `isClean` means that the previous run shut down cleanly. `handles` limits the number of open files; without it,
     /// opened files stay open.
@@ -554,11 +556,11 @@ package struct LogLoader {
         for offset in snapshots.reversed() where offset <= end {
             let path = directory + "/" + SegmentFiles.name(offset, kind: .producerSnapshot)
             guard let content = try CheckpointFile.content(path, fileSystem: fileSystem),
-                let states = try? ProducerSnapshot.decode(content)
+                let states = try? ProducerSnapshot.decode(content, limit: producerLimit)
             else { continue }
             return (states, offset)
         }
-        return (ProducerStates(), .zero)
+        return (ProducerStates(replayLimit: producerLimit), .zero)
     }
 
     /// Removes producer snapshots above the log end offset. Of the others, keeps only the newest and those at a

@@ -21,7 +21,7 @@ package enum ProducerSnapshot {
     package static func encode(_ states: ProducerStates) -> ByteSlice {
         var body = ByteWriter(capacity: 4 + 46 * states.producers.count)
         body.writeInteger(Int32(clamping: states.producers.count))
-        for (id, producer) in states.producers.sorted(by: { $0.key < $1.key }) {
+        for (id, producer) in states.producers {
             let last = producer.batches.last
             body.writeInteger(id)
             body.writeInteger(producer.epoch)
@@ -40,7 +40,9 @@ package enum ProducerSnapshot {
         return writer.finishSlice()
     }
 
-    package static func decode(_ bytes: ByteSlice) throws(DecodeError) -> ProducerStates {
+    package static func decode(
+        _ bytes: ByteSlice, limit: ProducerReplayLimit? = nil
+    ) throws(DecodeError) -> ProducerStates {
         var reader = ByteReader(bytes)
         let version = try reader.readInteger(Int16.self, "version")
         guard version == ProducerSnapshot.version else { throw reader.failure(.unsupportedVersion(version), "version") }
@@ -50,12 +52,13 @@ package enum ProducerSnapshot {
         guard count >= 0, Int(count) * 46 <= reader.remaining else {
             throw reader.failure(.lengthTooLarge(Int(count)), "count")
         }
-        var producers: [Int64: ProducerStates.Producer] = [:]
+        var states = ProducerStates(replayLimit: limit)
         for _ in 0..<count {
             let id = try reader.readInteger(Int64.self, "producerId")
-            producers[id] = try producer(&reader)
+            states.restore(id, producer: try producer(&reader))
         }
-        return ProducerStates(producers)
+        states.finishRestoring()
+        return states
     }
 
     private static func producer(_ reader: inout ByteReader) throws(DecodeError) -> ProducerStates.Producer {

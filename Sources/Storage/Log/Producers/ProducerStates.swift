@@ -9,6 +9,11 @@ package import Records
 package struct ProducerStates: Sendable {
     /// The number of batches cached per producer, which is also the most that a client may have in flight.
     package static let maxCachedBatches = 5
+    /// The number of most recent producers that a log never evicts. Their memory is part of a replica's fixed cost.
+    package static let protectedCount = 16
+    /// The estimated memory of a producer without its batches, including unused capacity, and of each cached batch.
+    private static let bytesPerProducer = 128
+    private static let bytesPerBatch = 32
 
     package struct Batch: Hashable, Sendable {
         package var firstSequence: Int32
@@ -23,17 +28,22 @@ package struct ProducerStates: Sendable {
     package struct Producer: Hashable, Sendable {
         /// The highest epoch of the producer's batches and markers. `record` never lowers it.
         package var epoch: Int16
-        /// The last batches, in the order of the log: `batches.count <= maxCachedBatches`.
-        package var batches: [Batch] = []
         /// The coordinator epoch of the last marker, or -1. The leader rejects markers with a lower epoch.
         package var coordinatorEpoch: Int32 = -1
+        /// The last batches, in the order of the log: `batches.count <= maxCachedBatches`.
+        package var batches: [Batch] = []
         /// The first offset of the open transaction, or none.
         package var transactionStart: Offset = .none
         /// Timestamp of the last batch.
         package var lastTimestamp: Timestamp = .none
+        /// Orders producers for eviction: the monotonic time of the last append, in nanoseconds. If the last batch
+        /// predates this process, it is a negative number that increases with the log's timestamps.
+        var lastUse = Int64.min
         /// The time of the first `expire` call after the last batch. It keeps an active producer with old timestamps
         /// from expiring. Nil until that call, and `Timestamp.none` if the last batch predates this process.
         package var lastSeen: Timestamp? = Timestamp.none
+
+        var byteCount: Int { ProducerStates.bytesPerProducer + batches.count * ProducerStates.bytesPerBatch }
 
         /// Whether the producer has already written this sequence number or a later one. Sequence numbers wrap around,
         /// so half of the range is considered later.
@@ -69,18 +79,41 @@ package struct ProducerStates: Sendable {
         case queueIsFull
     }
 
-    package internal(set) var producers: [Int64: Producer] = [:]
+    /// A copy shares its pages with the original, so an append after a snapshot does not copy every producer.
+    package private(set) var producers = SortedDictionary<Int64, Producer>()
     /// Ascending by first offset.
     package private(set) var transactions: [Transaction] = []
+    /// The lowest marker offset in `transactions`; nil if all are open.
+    private var firstMarker: Offset?
+    /// The sum of the producers' `byteCount`.
+    private var byteCount = 0
+    /// The highest timestamp of the batches that predate this process, or 0.
+    private var newestReplayed: Int64 = 0
+    private let replayLimit: ProducerReplayLimit?
 
-    package init() {}
+    /// `replayLimit` applies to the producers from a snapshot and from replayed batches.
+    package init(replayLimit: ProducerReplayLimit? = nil) { self.replayLimit = replayLimit }
 
-    /// Restores the state from a snapshot.
-    init(_ producers: [Int64: Producer]) {
-        self.producers = producers
+    /// Adds a producer from a snapshot. Call `finishRestoring` after the last one.
+    mutating func restore(_ id: Int64, producer: Producer) {
+        var producer = producer
+        let timestamp = max(0, producer.lastTimestamp.milliseconds)
+        newestReplayed = max(newestReplayed, timestamp)
+        producer.lastUse = Int64.min + timestamp
+        replace(id, with: producer)
+        if let replayLimit { replayLimit.enforce(on: &self) }
+    }
+
+    mutating func finishRestoring() {
         transactions = producers.filter { $0.value.transactionStart != .none }
             .map { Transaction(producerId: $0.key, firstOffset: $0.value.transactionStart) }
             .sorted { $0.firstOffset < $1.firstOffset }
+    }
+
+    /// The memory that is charged to the budget.
+    var chargedBytes: Int {
+        let largest = ProducerStates.bytesPerProducer + ProducerStates.maxCachedBatches * ProducerStates.bytesPerBatch
+        return max(0, byteCount - ProducerStates.protectedCount * largest)
     }
 
     /// The first offset of the earliest transaction that is open or whose marker is not below the high watermark yet;
@@ -89,7 +122,7 @@ package struct ProducerStates: Sendable {
 
     /// The last record timestamp of the longest-idle open transaction, or nil if none is open.
     package var oldestOpenTime: Timestamp? {
-        producers.values.lazy.filter { $0.transactionStart != .none }.map(\.lastTimestamp).min()
+        transactions.filter { $0.lastOffset == .none }.compactMap { producers[$0.producerId]?.lastTimestamp }.min()
     }
 
     // MARK: Validation
@@ -163,7 +196,9 @@ package struct ProducerStates: Sendable {
     /// Updates the state for a batch whose offset has been assigned. `isReplay` means that the batch predates this
     /// process. Returns the transaction that the batch aborts, if any.
     @discardableResult
-    package mutating func record(_ batch: RecordBatch, isReplay: Bool = false) -> AbortedTransaction? {
+    package mutating func record(
+        _ batch: RecordBatch, isReplay: Bool = false, at now: Instant = Instant(nanoseconds: 0)
+    ) -> AbortedTransaction? {
         let header = batch.header
         guard header.hasProducerId else { return nil }
         let marker = header.isControl ? TransactionMarker(batch) : nil
@@ -176,14 +211,33 @@ package struct ProducerStates: Sendable {
         }
         producer.lastTimestamp = header.maxTimestamp
         producer.lastSeen = isReplay ? Timestamp.none : nil
+        if isReplay { newestReplayed = max(newestReplayed, header.maxTimestamp.milliseconds) }
+        producer.lastUse = isReplay ? Int64.min + newestReplayed : now.nanoseconds
         var aborted: AbortedTransaction?
         if let marker {
             aborted = completeTransaction(&producer, header: header, marker: marker)
         } else {
             recordData(&producer, header: header)
         }
-        producers[header.producerId] = producer
+        replace(header.producerId, with: producer)
+        if isReplay, let replayLimit { replayLimit.enforce(on: &self) }
         return aborted
+    }
+
+    private mutating func replace(_ id: Int64, with producer: Producer?) {
+        let previous =
+            if let producer { producers.updateValue(producer, forKey: id) } else { producers.removeValue(forKey: id) }
+        byteCount += (producer?.byteCount ?? 0) - (previous?.byteCount ?? 0)
+    }
+
+    /// Copies the eviction order from `previous`, the state before a truncation. Otherwise the replayed producers would
+    /// be evicted first, although they are the most likely to retry after the leader change.
+    mutating func inheritRecency(from previous: ProducerStates) {
+        for (id, old) in previous.producers {
+            guard var producer = producers[id] else { continue }
+            producer.lastUse = old.lastUse
+            replace(id, with: producer)
+        }
     }
 
     private mutating func recordData(_ producer: inout Producer, header: BatchHeader) {
@@ -191,7 +245,11 @@ package struct ProducerStates: Sendable {
             producer.transactionStart = header.baseOffset
             transactions.append(Transaction(producerId: header.producerId, firstOffset: header.baseOffset))
         }
-        if producer.batches.count == ProducerStates.maxCachedBatches { producer.batches.removeFirst() }
+        // Appending to the shared array would copy it with twice the capacity.
+        let kept = producer.batches.suffix(ProducerStates.maxCachedBatches - 1)
+        producer.batches = []
+        producer.batches.reserveCapacity(kept.count + 1)
+        producer.batches.append(contentsOf: kept)
         producer.batches.append(
             Batch(
                 firstSequence: header.baseSequence, lastSequence: header.lastSequence, lastOffset: header.lastOffset,
@@ -206,9 +264,12 @@ package struct ProducerStates: Sendable {
         let start = producer.transactionStart
         guard start != .none else { return nil }
         producer.transactionStart = .none
-        for index in transactions.indices where transactions[index].firstOffset == start {
+        var index = transactions.partitionPoint { $0.firstOffset >= start }
+        while index < transactions.count, transactions[index].firstOffset == start {
             transactions[index].lastOffset = header.lastOffset
+            index += 1
         }
+        firstMarker = firstMarker ?? header.lastOffset
         guard !marker.isCommit else { return nil }
         let open = transactions.first { $0.lastOffset == .none }
         return AbortedTransaction(
@@ -220,28 +281,48 @@ package struct ProducerStates: Sendable {
 
     /// Removes the transactions whose marker is below `committed`, the high watermark.
     package mutating func dropStable(below committed: Offset) {
-        transactions.removeAll { $0.lastOffset != .none && $0.lastOffset < committed }
+        guard let first = firstMarker, first < committed else { return }
+        var next: Offset?
+        transactions.removeAll { transaction in
+            let marker = transaction.lastOffset
+            guard marker != .none else { return false }
+            if marker >= committed { next = min(next ?? marker, marker) }
+            return marker < committed
+        }
+        firstMarker = next
     }
 
     /// Undoes `record` for the batches at or after `end`. `replaced` holds the previous state of their producers.
     mutating func rollBack(to end: Offset, replaced: [(id: Int64, state: Producer?)]) {
-        for (id, state) in replaced.reversed() { producers[id] = state }
+        for (id, state) in replaced.reversed() { replace(id, with: state) }
         transactions.removeAll { $0.firstOffset >= end }
         for index in transactions.indices where transactions[index].lastOffset >= end {
             transactions[index].lastOffset = .none
         }
+        if let first = firstMarker, first >= end { firstMarker = nil }
     }
 
-    /// Removes producers that have been idle for `limit` and have no open transaction. Call periodically.
-    package mutating func expire(at now: Timestamp, after limit: Duration) {
+    /// Removes producers that have been idle for `limit` and have no open transaction. Call periodically. Visits up to
+    /// `maxCount` producers from ID `first`, and returns the ID to continue from, or nil at the end.
+    mutating func expire(at now: Timestamp, after limit: Duration, from first: Int64, maxCount: Int) -> Int64? {
         let oldest = Timestamp(milliseconds: now.milliseconds - limit.wholeMilliseconds)
-        for (id, producer) in producers {
+        let visited = producers.elements(from: first, limit: maxCount + 1)
+        for (id, var producer) in visited.prefix(maxCount).reversed() {
             let lastSeen = producer.lastSeen ?? now
             if producer.transactionStart == .none, max(producer.lastTimestamp, lastSeen) <= oldest {
-                producers[id] = nil
+                replace(id, with: nil)
             } else if producer.lastSeen == nil {
-                producers[id]?.lastSeen = now
+                producer.lastSeen = now
+                replace(id, with: producer)
             }
         }
+        return visited.count > maxCount ? visited[maxCount].key : nil
+    }
+
+    /// Removes the producers in `ids` that are still evictable, and returns their number.
+    mutating func evict(_ ids: ArraySlice<Int64>, upTo cutoff: ProducerRecency) -> Int {
+        let before = producers.count
+        for id in ids where producers[id]?.isEvictable(upTo: cutoff) ?? false { replace(id, with: nil) }
+        return before - producers.count
     }
 }

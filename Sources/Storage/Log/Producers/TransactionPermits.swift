@@ -60,6 +60,10 @@ struct TransactionPermits: Sendable {
         var lastSeen: Timestamp?
     }
 
+    /// The number of recent permits that are always kept. A failed verification leaves its permit behind, so older ones
+    /// are dropped when there are twice as many.
+    private static let keptCount: UInt64 = 5000
+
     private var byProducer: [Int64: Permit] = [:]
     private var nextNumber: UInt64 = 0
 
@@ -78,6 +82,10 @@ struct TransactionPermits: Sendable {
             return existing.number
         }
         nextNumber += 1
+        if byProducer.count >= 2 * TransactionPermits.keptCount {
+            let oldest = nextNumber - TransactionPermits.keptCount
+            byProducer = byProducer.filter { $0.value.number >= oldest }
+        }
         byProducer[producerId] = Permit(
             number: nextNumber, epoch: epoch, lowestSequence: sequence, isTransactionV2: isTransactionV2)
         return nextNumber

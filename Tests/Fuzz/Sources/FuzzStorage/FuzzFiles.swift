@@ -71,7 +71,8 @@ func fuzzProducerSnapshot(_ bytes: [UInt8], fixingChecksum: Bool) {
     guard let again = try? ProducerSnapshot.decode(ProducerSnapshot.encode(states)) else {
         preconditionFailure("a producer snapshot reads as written")
     }
-    precondition(again.producers == states.producers, "a producer snapshot reads as written")
+    precondition(
+        again.producers.elementsEqual(states.producers) { $0 == $1 }, "a producer snapshot reads as written")
 }
 
 func fuzzIdentity(_ bytes: [UInt8]) {

@@ -169,7 +169,7 @@ final class TransactionStateOracle {
         let open = leading.filter { $0.log.firstUnstableOffset != nil }
         guard !open.isEmpty, isUpToDate(leading, image: image) else { return }
         for partition in open {
-            for (id, producer) in partition.log.producers.producers.sorted(by: { $0.key < $1.key })
+            for (id, producer) in partition.log.producers.producers
             where producer.transactionStart != .none {
                 check(partition.id, producerId: id, start: producer.transactionStart)
             }

@@ -106,8 +106,8 @@ import Testing
             range.dirtyBytes = dirty
             return range
         }
-        #expect(CleanableRange.dirtiest([with(1, 1), with(1, 3), with(2, 6), with(9, 1)]) == 1)
-        #expect(CleanableRange.dirtiest([]) == nil)
+        #expect(CleanableRange.dirtiestFirst([with(1, 1), with(1, 3), with(2, 6), with(9, 1)]) == [1, 2, 0, 3])
+        #expect(CleanableRange.dirtiestFirst([]).isEmpty)
     }
 
     @Test func `groups fit into a segment, its indexes and its offsets`() {

@@ -42,6 +42,24 @@ import Testing
         "cleaner-offset-checkpoint", "log-inventory",
     ]
 
+    @Test func `a directory knows which recovery points it has checkpointed`() throws {
+        let root = Directory()
+        let directory = try LogDirectory(root.path, fileSystem: RealFileSystem())
+        let id = TopicPartition("orders", 0)
+        let topicId = Uuid(high: 1, low: 1)
+        #expect(!directory.hasCheckpointed(.zero, of: id, topicId: topicId))
+        var written = LogDirectory.Checkpoints()
+        written.topicIds["orders"] = topicId
+        for point in [Offset(9), Offset(4)] {
+            written.recoveryPoints[id] = point
+            try directory.write { written }
+            #expect(directory.hasCheckpointed(point, of: id, topicId: topicId))
+            #expect(!directory.hasCheckpointed(point + 1, of: id, topicId: topicId))
+        }
+        #expect(!directory.hasCheckpointed(.zero, of: id, topicId: Uuid(high: 2, low: 2)), "the topic was recreated")
+        #expect(!directory.hasCheckpointed(.zero, of: TopicPartition("orders", 1), topicId: topicId))
+    }
+
     @Test(arguments: checkpoints)
     func `an unreadable checkpoint is backed up and does not affect the others`(name: String) throws {
         let root = Directory()

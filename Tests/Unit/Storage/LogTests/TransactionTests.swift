@@ -154,10 +154,11 @@ func makeTransactional(
             if isClean { try log.close() }
             log = try openLog(directory.path, configuration, isClean: isClean, recoveryPoint: point).log
             let after = log.producers
-            #expect(after.producers.mapValues(\.transactionStart) == before.producers.mapValues(\.transactionStart))
-            #expect(after.producers.mapValues(\.epoch) == before.producers.mapValues(\.epoch))
+            #expect(after.producers.map(\.key) == before.producers.map(\.key))
+            #expect(after.producers.map(\.value.transactionStart) == before.producers.map(\.value.transactionStart))
+            #expect(after.producers.map(\.value.epoch) == before.producers.map(\.value.epoch))
             #expect(
-                after.producers.compactMapValues(\.batches.last) == before.producers.compactMapValues(\.batches.last))
+                after.producers.map(\.value.batches.last) == before.producers.map(\.value.batches.last))
             #expect(
                 after.transactions.filter { $0.lastOffset == .none }
                     == before.transactions.filter { $0.lastOffset == .none })
@@ -214,15 +215,37 @@ func makeTransactional(
         _ = try log.append([try makeTransactional(["open"], (1, 0, 0)), try makeBatch(["a"], producer: (2, 0, 0))])
         let day: Int64 = 86_400_000
         log.expireProducers(at: Timestamp(milliseconds: 10 * day), after: .seconds(86_400))
-        #expect(log.producers.producers.keys.sorted() == [1, 2])
+        #expect(log.producers.producers.map(\.key) == [1, 2])
         log.expireProducers(at: Timestamp(milliseconds: 11 * day - 1), after: .seconds(86_400))
-        #expect(log.producers.producers.keys.sorted() == [1, 2])
+        #expect(log.producers.producers.map(\.key) == [1, 2])
         log.expireProducers(at: Timestamp(milliseconds: 11 * day), after: .seconds(86_400))
-        #expect(log.producers.producers.keys.sorted() == [1])
+        #expect(log.producers.producers.map(\.key) == [1])
         try log.close()
         let again = try openLog(directory.path).log
         again.expireProducers(at: Timestamp(milliseconds: 11 * day), after: .seconds(86_400))
-        #expect(again.producers.producers.keys.sorted() == [1])
+        #expect(again.producers.producers.map(\.key) == [1])
+    }
+
+    @Test func `expiry visits more producers than fit in one step`() throws {
+        let directory = Directory()
+        let log = try openLog(directory.path).log
+        let batches = try (0..<1200 as Range<Int64>).map { id in
+            try makeBatch(["a"], timestamp: id % 400 == 112 ? 9000 : 1000, producer: (id, 0, 0))
+        }
+        _ = try log.append(batches)
+        for time in [2000, 5000] as [Int64] {
+            log.expireProducers(at: Timestamp(milliseconds: time), after: .seconds(1))
+        }
+        #expect(log.producers.producers.map(\.key) == [112, 512, 912])
+    }
+
+    @Test func `the permits of failed verifications do not accumulate`() throws {
+        let directory = Directory()
+        let log = try openLog(directory.path).log
+        let admit = { (id: Int64) in log.admitTransaction(of: id, epoch: 0, sequence: 0, isTransactionV2: false) }
+        let permits = (0...10_000).map(admit)
+        #expect(admit(9_000) == permits[9_000])
+        #expect(admit(0) != permits[0])
     }
 
     @Test func `a corrupt transaction index is rebuilt from the log`() throws {
