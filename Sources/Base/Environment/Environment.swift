@@ -14,7 +14,10 @@ package struct Environment: Sendable {
     package let loops: [any EventLoop]
     package let fileSystem: any FileSystem
     package let network: any Network
+    /// The pool for short tasks that a request waits for, such as validating a compressed batch. Slow work belongs on
+    /// `pool(for:)`.
     package let pool: any Pool
+    private let workloadPools: [Workload: any Pool]
     /// The pool for syncs and writeback. It has no thread limit, so a task never waits for another, not even for one on
     /// a hung disk. Each user must therefore limit the number of its own tasks.
     package let syncPool: any Pool
@@ -30,7 +33,7 @@ package struct Environment: Sendable {
     package init(
         clock: any Clock, random: any RandomSource, loops: [any EventLoop], fileSystem: any FileSystem,
         network: any Network, pool: any Pool, syncPool: (any Pool)? = nil, background: (any Pool)? = nil,
-        memoryBytes: Int = 4 << 30,
+        workloadPools: [Workload: any Pool] = [:], memoryBytes: Int = 4 << 30,
         usage: @escaping @Sendable () -> ProcessUsage? = { nil }, returnFreedMemory: @escaping @Sendable () -> Void = {}
     ) {
         precondition(!loops.isEmpty, "at least one event loop is required")
@@ -40,6 +43,7 @@ package struct Environment: Sendable {
         self.fileSystem = fileSystem
         self.network = network
         self.pool = pool
+        self.workloadPools = workloadPools
         self.syncPool = syncPool ?? pool
         self.background = background ?? pool
         self.memoryBytes = memoryBytes
@@ -47,12 +51,15 @@ package struct Environment: Sendable {
         self.returnFreedMemory = returnFreedMemory
     }
 
+    /// Returns `pool` if `workload` is nil.
+    package func pool(for workload: Workload?) -> any Pool { workload.flatMap { workloadPools[$0] } ?? pool }
+
     /// Returns a copy that uses a different network, for use by a client.
     package func replacing(network: any Network) -> Environment {
         Environment(
             clock: clock, random: random, loops: loops, fileSystem: fileSystem, network: network, pool: pool,
-            syncPool: syncPool, background: background, memoryBytes: memoryBytes, usage: usage,
-            returnFreedMemory: returnFreedMemory)
+            syncPool: syncPool, background: background, workloadPools: workloadPools, memoryBytes: memoryBytes,
+            usage: usage, returnFreedMemory: returnFreedMemory)
     }
 }
 

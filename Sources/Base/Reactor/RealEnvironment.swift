@@ -33,7 +33,8 @@ package final class RealEnvironment: Sendable {
     package let environment: Environment
     private let settings: Settings
     let loops: [RealLoop]
-    private let pool: ThreadPool
+    /// The threads of `Environment.pool` and of every workload. Each of those limits its own tasks.
+    private let poolThreads: ThreadPool
     private let syncPool: ThreadPool
     private let background: ThreadPool
     private let threads = Mutex<[Thread]>([])
@@ -42,15 +43,23 @@ package final class RealEnvironment: Sendable {
         self.settings = settings
         self.loops = loops
         let stackSize = settings.poolStackSize
-        pool = ThreadPool(name: "pool", maxThreads: settings.poolThreads, stackSize: stackSize)
+        let poolThreads = ThreadPool(name: "pool", maxThreads: .max, stackSize: stackSize)
+        self.poolThreads = poolThreads
+        var workloadPools: [Workload: any Pool] = [:]
+        for workload in Workload.allCases {
+            workloadPools[workload] = LimitedPool(
+                poolThreads, limit: workload.taskLimit(poolThreads: settings.poolThreads))
+        }
         syncPool = ThreadPool(name: "sync", maxThreads: .max, stackSize: stackSize, priority: .lowLatency)
         background = ThreadPool(name: "background", maxThreads: 1, stackSize: stackSize, priority: .low)
         let start = SystemClock().wallClock
         environment = Environment(
             clock: SystemClock(), random: SystemRandom(), loops: loops, fileSystem: RealFileSystem(calls: calls),
             network: SocketNetwork(
-                loops: loops, pool: pool, connectTimeout: .milliseconds(settings.connectTimeoutMilliseconds)),
-            pool: pool, syncPool: syncPool, background: background, memoryBytes: memoryBytes,
+                loops: loops, pool: LimitedPool(poolThreads, limit: settings.poolThreads),
+                connectTimeout: .milliseconds(settings.connectTimeoutMilliseconds)),
+            pool: LimitedPool(poolThreads, limit: settings.poolThreads), syncPool: syncPool, background: background,
+            workloadPools: workloadPools, memoryBytes: memoryBytes,
             usage: { ProcessUsage.current(startedAt: start) },
             returnFreedMemory: { martlet_return_freed_memory(RealEnvironment.retainedFreeBytes) })
     }
@@ -116,7 +125,7 @@ package final class RealEnvironment: Sendable {
             return threads
         }
         for thread in loopThreads { thread.join() }
-        pool.stop()
+        poolThreads.stop()
         syncPool.stop()
         background.stop()
     }

@@ -374,7 +374,7 @@ extension MetadataDriver {
             from: offset, limit: log.endOffset, maxBytes: maxBytes, minOneBatch: true, access: .memoryOnly)
         if let region = cached?.region { return reply(token, response: response, records: .chunks([.file(region)])) }
         let driver = Confined(self, to: loop)
-        environment.pool.run {
+        environment.pool(for: .loading).run {
             let read = try? log.read(from: offset, limit: log.endOffset, maxBytes: maxBytes, minOneBatch: true)
             driver.confinement.post {
                 guard let region = read?.region else {
@@ -391,7 +391,7 @@ extension MetadataDriver {
         let store = store
         let maxBytes = min(senderInfo.maxSnapshotBytes, max(1, fetch.maxBytes))
         let driver = Confined(self, to: loop)
-        environment.pool.run {
+        environment.pool(for: .loading).run {
             // The bootstrap checkpoint at offset 0 is never served to followers; the first leader writes its records to
             // the log.
             let isSnapshot = fetch.snapshot.end > .zero

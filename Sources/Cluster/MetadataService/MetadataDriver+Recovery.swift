@@ -97,7 +97,7 @@ extension MetadataDriver {
             guard !self.isClosed, self.failure == nil, self.quorum.isRecovering else { return }
             let store = self.store
             let driver = Confined(self, to: self.loop)
-            self.environment.pool.run {
+            self.environment.pool(for: .metadata).run {
                 // After an error, the next poll tries again.
                 let exists = try? MetadataLogMarker.forceVote.exists(in: store.directory, fileSystem: store.fileSystem)
                 driver.confinement.post { driver.value.forceVotePolled(isRequested: exists == true) }

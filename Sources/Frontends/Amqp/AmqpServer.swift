@@ -135,7 +135,7 @@ package final class AmqpServer: Sendable {
         case .accepted(let name): completion(ApiUser(name, accounts: accounts, audit: audit))
         case .refused(let reason): refuse(reason)
         case .needsVerification(let name, let verify):
-            node.environment.pool.run {
+            node.environment.pool(for: .authentication).run {
                 if verify() {
                     completion(ApiUser(name, accounts: accounts, audit: audit))
                 } else {

@@ -188,7 +188,7 @@ final class AmqpSession: Session {
         case .refused(let reason): refuse(reason)
         case .needsVerification(let user, let verify):
             let session = Confined(self, to: loop)
-            server.node.environment.pool.run {
+            server.node.environment.pool(for: .authentication).run {
                 let isAccepted = verify()
                 session.confinement.post {
                     guard case .handshake = session.value.state else { return }

@@ -4,6 +4,7 @@
 
 import Basics
 import ClusterImage
+import Environment
 import KafkaApi
 import KafkaProtocol
 import ReplicaManagement
@@ -15,7 +16,7 @@ enum AlterReplicaLogDirsHandler {
     static func handle(_ request: AlterReplicaLogDirsRequest, call: Call) {
         let replicas = call.shard.replicas
         let image = call.shard.view.image
-        call.runOnPool({ startMoves(request, replicas: replicas.local, image: image) }) { response in
+        call.runOnPool(for: .logChanges, { startMoves(request, replicas: replicas.local, image: image) }) { response in
             replicas.startPendingDirectoryMoves()
             call.respond(response)
         }

@@ -96,7 +96,7 @@ final class DeleteRecordsOperation {
     private func deleteLocally() {
         let replicas = call.shard.replicas
         let deletions = pending
-        call.runOnPool({ () -> [Bool] in
+        call.runOnPool(for: .logChanges, { () -> [Bool] in
             let areDeleted = deletions.map { deletion in
                 DeleteRecordsOperation.runLoggingErrors(
                     replicas, message: "cannot sync the log before deleting records"

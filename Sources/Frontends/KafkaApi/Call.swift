@@ -321,7 +321,7 @@ package final class Call: Caller {
 
     /// Runs `work` on the thread pool, then `completion` on the event loop. Does not pause the connection.
     package func runOnPool<Result: Sendable>(
-        _ work: @escaping @Sendable () -> Result, completion: @escaping (Result) -> Void
+        for workload: Workload? = nil, _ work: @escaping @Sendable () -> Result, completion: @escaping (Result) -> Void
     ) {
         let loop = loop
         let clock = hasRequestQuota ? shard.node.environment.clock : nil
@@ -330,7 +330,7 @@ package final class Call: Caller {
                 self.workTime += time
                 completion(result)
             }, to: loop)
-        shard.node.environment.pool.run {
+        shard.node.environment.pool(for: workload).run {
             let start = clock?.now
             let result = work()
             let time = start.flatMap { start in clock.map { $0.now - start } } ?? .zero

@@ -23,7 +23,7 @@ extension Server {
     func savedOffsets(in context: LoopContext, completion: @escaping ([String: String]) -> Void) {
         let confinedCompletion = Confined(completion, to: context.loop)
         let image = context.view.image
-        let pool = node.environment.pool
+        let pool = node.environment.pool(for: .maintenance)
         queryShards { shard in
             let groupNames = shard.groups.activePartitions.map { "offsets/groups-\($0)" }
             let shareNames = shard.shares.coordinators.activePartitions.map { "offsets/shares-\($0)" }

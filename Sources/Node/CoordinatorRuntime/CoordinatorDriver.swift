@@ -212,7 +212,7 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
     /// Reads the next chunk of the log on the thread pool, then continues on this loop.
     private func load(_ loader: CoordinatorLoader<Core.Record>, into context: CoordinatorContext) {
         let logger = replicas.node.logger
-        loopContext.runOnPool {
+        loopContext.runOnPool(for: .loading) {
             var rest = loader
             return (chunk: Result { () throws(StorageError) in try rest.next(logger) }, rest: rest)
         } completion: {

@@ -122,8 +122,9 @@ package final class AppendOperation {
             topic, partition: replica.id.partition, allowsZstd: true, now: context.node.wallClock)
         validator.isFromDelayLog = true
         validator.policyTtl = replica.policyTtl
-        caller.runOnPool({ [validator] in Result { () throws(InvalidBatchError) in try validator.validate(bytes) } }) {
-            result in
+        caller.runOnPool(for: nil) { [validator] in
+            Result { () throws(InvalidBatchError) in try validator.validate(bytes) }
+        } completion: { result in
             switch result {
             case .success(let batch): self.append(batch, from: .delayLog, replica: replica, part: part)
             case .failure(let error): self.fail(part, error: error, replica: replica)

@@ -1,5 +1,7 @@
 // The interface between a read or append operation and the request that started it, in any protocol.
 
+package import Environment
+
 /// Why a parked request is woken early.
 package enum WakeReason {
     /// The connection has closed, so no response can be sent.
@@ -24,8 +26,9 @@ package protocol Caller: AnyObject {
     /// Runs `work` now for a resumed request, and charges the time to the client's quota.
     func resumeWork(_ work: () -> Void)
     /// Runs `work` on the thread pool, then `completion` on the event loop. The client's later requests may start
-    /// meanwhile.
-    func runOnPool<Value: Sendable>(_ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void)
+    /// meanwhile. `workload` is nil only for short work.
+    func runOnPool<Value: Sendable>(
+        for workload: Workload?, _ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void)
     /// Like `runOnPool`, but holds back the client's later requests until `completion` runs.
     func runOnPoolInOrder<Value: Sendable>(
         _ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void)
@@ -49,9 +52,9 @@ package final class InternalCaller: Caller {
     package func resumeConnection() {}
 
     package func runOnPool<Value: Sendable>(
-        _ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void
+        for workload: Workload?, _ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void
     ) {
-        context.runOnPool(work, completion: completion)
+        context.runOnPool(for: workload, work, completion: completion)
     }
 
     package func runOnPoolInOrder<Value: Sendable>(

@@ -68,12 +68,12 @@ package final class LoopContext {
         return try topic.replica(index, at: node.nodeId)
     }
 
-    /// Runs `work` on the thread pool, then `completion` on this loop.
+    /// Runs `work` on the thread pool, then `completion` on this loop. Slow work must name its `workload`.
     package func runOnPool<Value: Sendable>(
-        _ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void
+        for workload: Workload? = nil, _ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void
     ) {
         let callback = Confined(completion, to: loop)
-        node.environment.pool.run {
+        node.environment.pool(for: workload).run {
             let value = work()
             callback.confinement.post { callback.value(value) }
         }
@@ -86,7 +86,7 @@ package final class LoopContext {
         at time: Timestamp, in replica: Partition, limit: Offset, while isWanted: @escaping () -> Bool,
         completion: @escaping (Result<Offset?, StorageError>) -> Void
     ) {
-        runOnPool {
+        runOnPool(for: .searches) {
             Result { () throws(StorageError) in
                 try replica.log.firstOffset(atOrAfter: time, limit: limit, access: .mayBlock)?.offset
             }

@@ -97,12 +97,12 @@ package final class ReadOperation {
         if let results = reader.read(afterAppend ? .memoryOnlyAfterAppend : .memoryOnly, scratch: context.headerScratch)
         {
             for index in results.indices {
-                if let ahead = results[index].readAhead { context.node.environment.pool.run { ahead.prefetch() } }
+                if let ahead = results[index].readAhead { context.node.environment.pool(for: .reads).run { ahead.prefetch() } }
             }
             return finishOrPark(results, isFinalAttempt: isFinalAttempt)
         }
         state = .readingOnPool(isLast: isFinalAttempt)
-        caller.runOnPool({ reader.read(.mayBlock) ?? [] }) { results in
+        caller.runOnPool(for: .reads, { reader.read(.mayBlock) ?? [] }) { results in
             guard case .readingOnPool(let isFinalAttempt) = self.state else { return }
             guard self.caller.canRespond else { return self.stop() }
             self.state = .waiting

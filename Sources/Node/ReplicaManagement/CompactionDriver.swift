@@ -55,7 +55,7 @@ final class CompactionDriver {
 
     private func saveProgress() {
         guard !isStopping, replicas.state.withLock({ $0.hasUnsavedCompactions }) else { return }
-        service.node.environment.pool.run { [replicas] in replicas.saveCompactionProgress() }
+        service.node.environment.pool(for: .maintenance).run { [replicas] in replicas.saveCompactionProgress() }
     }
 
     /// Selects a log on the thread pool, unless the maximum number of compactions is already running.
@@ -70,7 +70,7 @@ final class CompactionDriver {
         let confinedSelf = Confined(self, to: loop)
         let known = areCandidatesStale ? [] : candidates
         areCandidatesStale = false
-        service.node.environment.pool.run { [replicas, loop] in
+        service.node.environment.pool(for: .maintenance).run { [replicas, loop] in
             var remaining = known.isEmpty ? replicas.logsToCompact() : known
             var run: CompactionRun?
             while run == nil, let id = remaining.popLast() {
@@ -92,7 +92,7 @@ final class CompactionDriver {
     private func advance(_ run: CompactionRun) {
         let shouldContinue = !isStopping && run.log.configuration.isCompacted
         let confinedSelf = Confined(self, to: loop)
-        service.node.environment.pool.run { [replicas, loop] in
+        service.node.environment.pool(for: .maintenance).run { [replicas, loop] in
             guard shouldContinue else { return replicas.abortCompaction(run) }
             let step = replicas.continueCompaction(run)
             loop.post { confinedSelf.value.handleStep(run, progress: step) }

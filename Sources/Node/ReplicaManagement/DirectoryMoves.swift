@@ -89,7 +89,7 @@ final class DirectoryMoves {
         }
         stepsInFlight += 1
         let confinedSelf = Confined(self, to: loop)
-        service.node.environment.pool.run { [replicas, loop] in
+        service.node.environment.pool(for: .maintenance).run { [replicas, loop] in
             let step = replicas.futures.copyNextChunk(id)
             loop.post { confinedSelf.value.handleStep(id, step: step) }
         }
@@ -140,7 +140,7 @@ final class DirectoryMoves {
             "log", message: "a log directory move failed; the replica stays in its current directory",
             fields: [("partition", "\(id)"), ("reason", "\(error)")])
         let confinedSelf = Confined(self, to: loop)
-        service.node.environment.pool.run { [replicas, loop] in
+        service.node.environment.pool(for: .maintenance).run { [replicas, loop] in
             replicas.futures.dropFuture(of: id)
             loop.post { confinedSelf.value.abandonMove(id) }
         }
@@ -180,7 +180,7 @@ final class DirectoryMoves {
         let confinedSelf = Confined(self, to: loop)
         let replicas = replicas
         let loop = loop
-        let pool = service.node.environment.pool
+        let pool = service.node.environment.pool(for: .logChanges)
         let finish: @Sendable (Result<Bool, StorageError>) -> Void = { result in
             confinedSelf.value.handleSwap(id, result: result)
         }

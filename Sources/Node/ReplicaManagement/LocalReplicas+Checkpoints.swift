@@ -32,7 +32,7 @@ extension LocalReplicas {
     func scheduleCheckpoint() {
         guard !isCheckpointScheduled.exchange(true, ordering: .relaxed) else { return }
         let loop = environment.loops[0]
-        let pool = environment.pool
+        let pool = environment.pool(for: .maintenance)
         loop.post { [weak self] in
             _ = loop.schedule(at: loop.now + .seconds(1)) { [weak self] in
                 pool.run { [weak self] in self?.writeScheduledCheckpoints() }
@@ -42,7 +42,7 @@ extension LocalReplicas {
 
     /// Syncs the sealed segments of `logs` on the thread pool, which advances their recovery points.
     func syncSealed(_ logs: [PartitionLog]) {
-        environment.pool.run { [logger, weak self] in
+        environment.pool(for: .maintenance).run { [logger, weak self] in
             for log in logs {
                 do throws(StorageError) {
                     try log.syncSealed()

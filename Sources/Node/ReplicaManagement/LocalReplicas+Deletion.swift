@@ -43,7 +43,7 @@ extension LocalReplicas {
         }
         for (directory, renamed) in renameForDeletion(logs) {
             if isDeletionSynced {
-                environment.pool.run { self.scheduleRemoval(of: renamed, in: directory) }
+                environment.pool(for: .maintenance).run { self.scheduleRemoval(of: renamed, in: directory) }
             } else {
                 scheduleRemoval(of: renamed, in: directory)
             }

@@ -202,7 +202,7 @@ extension LocalReplicas {
         partition.resign()
         // The old log must stop touching the directory, which may receive a replacement log. Closing it blocks on
         // running maintenance, so do that on the thread pool.
-        environment.pool.run {
+        environment.pool(for: .maintenance).run {
             self.futures.dropFuture(of: id)
             partition.log.retire()
         }

@@ -253,7 +253,7 @@ extension ReplicaService {
         node.every(.seconds(1)) {
             let replicas = self.local
             let loop = self.node.controllerLoop
-            let pool = self.node.environment.pool
+            let pool = self.node.environment.pool(for: .maintenance)
             if replicas.directories.contains(where: \.health.isLowOnSpace) {
                 pool.run { replicas.freeDeletedSpace(appendingOn: loop) }
             }
@@ -268,7 +268,7 @@ extension ReplicaService {
         }
         node.every(.seconds(60)) {
             let handles = self.local.handles
-            if handles.count > 0 { self.node.environment.pool.run { handles.closeUnused() } }
+            if handles.count > 0 { self.node.environment.pool(for: .maintenance).run { handles.closeUnused() } }
         }
     }
 
@@ -277,7 +277,7 @@ extension ReplicaService {
         let loop = node.controllerLoop
         _ = loop.schedule(at: loop.now + delay) {
             guard !self.node.isStopping else { return }
-            self.node.environment.pool.run {
+            self.node.environment.pool(for: .maintenance).run {
                 self.local.applyRetention(appendingOn: loop)
                 loop.post { self.scheduleRetention(after: interval, every: interval) }
             }

@@ -128,7 +128,7 @@ final class QueueReclaimer {
         _ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void
     ) {
         let completion = Confined(completion, to: loop)
-        service.node.environment.pool.run { [loop] in
+        service.node.environment.pool(for: .maintenance).run { [loop] in
             let value = work()
             loop.post { completion.value(value) }
         }

@@ -35,7 +35,7 @@ extension ReplicaService {
         let interval = Duration.milliseconds(node.configuration[BrokerKeys.replicaHighWatermarkCheckpointIntervalMs])
         _ = loop.schedule(at: loop.now + interval) {
             guard !self.node.isStopping, !directory.health.isOffline else { return }
-            self.node.environment.pool.run {
+            self.node.environment.pool(for: .maintenance).run {
                 self.local.tryWritingCheckpoints(of: directory)
                 loop.post { self.scheduleCheckpoint(of: directory) }
             }

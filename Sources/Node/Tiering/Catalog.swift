@@ -114,7 +114,7 @@ final class Catalog {
     /// Writes the objects whose contents have changed since they were last written.
     private func write(_ texts: [String: String], completion: @escaping (Bool) -> Void) {
         let existing = writtenHashes
-        service.context.runOnPool {
+        service.context.runOnPool(for: .maintenance) {
             texts.map { (name: $0.key, body: ByteSlice(Array($0.value.utf8)), digest: stableHash($0.value.utf8)) }
                 .filter { existing[$0.name] != $0.digest }.sorted { $0.name < $1.name }
         } completion: { [self] changed in
@@ -148,7 +148,7 @@ final class Catalog {
                 writtenHashes = [:]
                 latestDescription = last
             }
-            service.context.runOnPool({ [description = ClusterDescription(service)] in description.documents }) {
+            service.context.runOnPool(for: .maintenance, { [description = ClusterDescription(service)] in description.documents }) {
                 [self] texts in
                 writtenHashes = writtenHashes.filter { texts[$0.key] != nil || !$0.key.hasPrefix("topics/") }
                 write(texts) { [self] isWritten in

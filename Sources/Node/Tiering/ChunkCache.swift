@@ -112,7 +112,7 @@ final class ChunkCache {
         remoteLog.state.withLock { $0.chunks.removeAll { $0 === cached } }
         // Closing the file frees its pages, which is too slow for the event loop.
         let last = Handover(cached)
-        service.context.node.environment.pool.run { _ = last.take() }
+        service.context.node.environment.pool(for: .maintenance).run { _ = last.take() }
     }
 
     /// Evicts idle chunks, almost immediately if a disk is low on space.

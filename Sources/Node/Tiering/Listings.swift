@@ -295,7 +295,7 @@ final class Listings {
         let local = service.local
         let replica = entry.replica
         let context = service.context
-        context.runOnPool {
+        context.runOnPool(for: .logChanges) {
             Result { () throws(StorageError) in try local.resumeAfterTieredRecords(replica, beginning: initialState) }
         } completion: { result in
             if case .failure(let error) = result {

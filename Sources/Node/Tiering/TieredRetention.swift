@@ -92,7 +92,7 @@ final class TieredRetention {
         let lists = entries.map { (replica: $0.replica, list: $0.role.isLeader ? $0.remote.list : nil) }
         let local = service.local
         isTrimming = true
-        service.context.runOnPool {
+        service.context.runOnPool(for: .maintenance) {
             let now = local.maintenance.time()
             let sizes = lists.map { replica, list in
                 list.map { TieredRetention.applyRetention(to: $0, of: replica, now: now, local: local) }
@@ -109,7 +109,7 @@ final class TieredRetention {
             }
             verify(expired[...], verified: []) { [self] verified in
                 let loop = service.context.loop
-                service.context.runOnPool({ local.removeLocalCopies(of: verified, appendingOn: loop) }) { [self] in
+                service.context.runOnPool(for: .maintenance, { local.removeLocalCopies(of: verified, appendingOn: loop) }) { [self] in
                     isTrimming = false
                     for entry in entries { entry.retentionTask.isTaken = false }
                 }

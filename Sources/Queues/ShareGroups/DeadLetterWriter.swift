@@ -101,7 +101,7 @@ final class DeadLetterWriter {
     }
 
     private func write(_ batch: DeadLetterBatch, to destination: Destination, grant: MemoryGrant) {
-        partition.runOnPool(batch.encoded) { encoded in
+        partition.runOnPool(for: .queueScans, batch.encoded) { encoded in
             // The request may hold a second copy.
             self.context.memoryGrants.release(grant, keeping: 2 * ((try? encoded.get().byteCount) ?? 0))
             switch encoded {

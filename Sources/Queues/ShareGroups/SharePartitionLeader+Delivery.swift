@@ -189,7 +189,7 @@ extension SharePartitionLeader {
         let log = replica.log
         let limit = readableEnd
         let settings = group.settings
-        context.runOnPool { () -> SparseBatches.Scan? in
+        context.runOnPool(for: .reads) { () -> SparseBatches.Scan? in
             // Errors are ignored here, because they recur on the event loop, which reports them.
             let batches = try? log.batches(
                 from: offset, limit: limit, maxRecords: max(1, budget.records), maxBytes: min(budget.bytes, 8 << 20),

@@ -32,7 +32,7 @@ extension SharePartitionLeader {
             }
         }
         if let first = firstHeader(.memoryOnly) { return reserve(first) }
-        runOnPool({ firstHeader(.mayBlock) }, completion: reserve)
+        runOnPool(for: .reads, { firstHeader(.mayBlock) }, completion: reserve)
     }
 
     /// Runs `work`, which decodes records from `offset` on with a `TraitReader`, on the pool once there is memory for
@@ -41,7 +41,7 @@ extension SharePartitionLeader {
         at offset: Offset, work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void
     ) {
         reserveMemory(forReadAt: offset, maxBytes: TraitReader.maxBytes, use: .reads) { [self] grant in
-            runOnPool(work) { [self] value in
+            runOnPool(for: .queueScans, work) { [self] value in
                 context.memoryGrants.release(grant)
                 completion(value)
             }

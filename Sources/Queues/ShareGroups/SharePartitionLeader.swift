@@ -209,7 +209,7 @@ final class SharePartitionLeader {
             return window
         }
         // Millions of ranges would stall the loop.
-        if stored.packed == nil { activate(makeWindow()) } else { runOnPool(makeWindow, completion: activate) }
+        if stored.packed == nil { activate(makeWindow()) } else { runOnPool(for: .loading, makeWindow, completion: activate) }
     }
 
     /// Discards the state of records that the log has lost. Nothing is delivered or deleted until the coordinator has
@@ -318,8 +318,10 @@ final class SharePartitionLeader {
     }
 
     /// Runs `work` on the pool. Drops the result if the share partition has closed meanwhile.
-    func runOnPool<Value: Sendable>(_ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void) {
-        context.runOnPool(work) { if !self.isClosed { completion($0) } }
+    func runOnPool<Value: Sendable>(
+        for workload: Workload, _ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void
+    ) {
+        context.runOnPool(for: workload, work) { if !self.isClosed { completion($0) } }
     }
 
     // MARK: Changes

@@ -52,13 +52,14 @@ extension Partition {
     func appendDeduplicated(
         _ requests: [AppendRequest], epoch: LeaderEpoch, rules: DeduplicationRules, on loop: any EventLoop
     ) {
-        let filter = deduplication.withLock { ids in
-            if let existing = ids.filter, existing.epoch == epoch { return existing }
+        // A new filter first reads the IDs of the whole deduplication window from the log.
+        let (filter, workload) = deduplication.withLock { ids -> (Deduplicator, Workload?) in
+            if let existing = ids.filter, existing.epoch == epoch { return (existing, nil) }
             let created = Deduplicator(rules, epoch: epoch, topic: id.topic, traffic: traffic)
             ids.filter = created
-            return created
+            return (created, .loading)
         }
-        rules.environment.pool.run {
+        rules.environment.pool(for: workload).run {
             let result = filter.filter(requests, log: self.log, traffic: self.traffic)
             loop.post { self.appendFiltered(result, reserved: requests.byteCount, epoch: epoch, on: loop) }
         }

@@ -8,8 +8,8 @@ extension BrokerKeys {
     package static let poolThreads = Setting<Int>(
         "martlet.pool.threads", default: "0", range: .between(0, 64),
         summary: """
-            The maximum number of threads for blocking operations other than syncs; 0 means the number of available \
-            CPUs, from 4 to 64.
+            The maximum number of threads for each kind of blocking work, such as batch validation or log \
+            maintenance; 0 means the number of available CPUs, from 4 to 64.
             """)
     package static let logWriteback = Setting<Bool>(
         "martlet.log.writeback", default: "true",

@@ -103,7 +103,7 @@ final class Balancer {
         let now = loop.now
         let wallClock = driver.environment.clock.wallClock
         let balancer = Confined(self, to: loop)
-        driver.environment.pool.run {
+        driver.environment.pool(for: .metadata).run {
             let decision = controller.planBalanceStep(
                 loads, replicaLimits: limits, unreachedBrokers: unreached, now: now, wallClock: wallClock)
             loop.post { balancer.value.execute(decision) }

@@ -84,7 +84,7 @@ package final class SnapshotWriter {
         let retention = retention
         let clock = environment.clock
         let writer = Confined(self, to: loop)
-        environment.pool.run {
+        environment.pool(for: .metadata).run {
             let failure: StorageError?
             var first: MetadataStore.SnapshotFile?
             do throws(StorageError) {

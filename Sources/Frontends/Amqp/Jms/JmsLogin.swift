@@ -70,7 +70,7 @@ struct JmsLogin {
             let finish = Confined(
                 { (isAccepted: Bool) in completion(isAccepted ? admit(user) : .failure(refusal(Accounts.wrongPassword)))
                 }, to: loop)
-            server.node.environment.pool.run {
+            server.node.environment.pool(for: .authentication).run {
                 let isAccepted = verify()
                 finish.confinement.post { finish.value(isAccepted) }
             }

@@ -259,7 +259,7 @@ final class QueueLog {
         defer { if isAwaitingMemory { engine.leaders.markDue(queue.id) } }
         cache.beginRead(size) { [self, log = replica.log] in
             isAwaitingMemory = false
-            engine.context.runOnPool {
+            engine.context.runOnPool(for: .reads) {
                 Result {
                     try Chunk(
                         log, offsets: range, maxBytes: QueueLog.readSizes.upperBound, size: size, access: .mayBlock)

@@ -105,7 +105,7 @@ final class StreamLeader: QueueLeader {
         case .next: completion(end)
         case .offset(let offset): completion(min(max(offset, log.start), end))
         case .last:
-            engine.context.runOnPool {
+            engine.context.runOnPool(for: .reads) {
                 (try? partitionLog.batches(
                     from: Offset(end - 1), limit: limit, maxRecords: 1, maxBytes: 1, access: .mayBlock))?
                     .first?.header

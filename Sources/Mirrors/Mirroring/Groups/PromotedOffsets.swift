@@ -11,6 +11,7 @@ import Configuration
 import CoordinatorKit
 import CoordinatorRuntime
 import DataPath
+import Environment
 import Groups
 import KafkaProtocol
 import Log
@@ -87,7 +88,7 @@ struct PromotedOffsets {
         let logs = [CoordinatorTopic.groups.name, TopicName.shareState].compactMap { context.view.topic($0) }
             .flatMap { $0.replicas.sorted { $0.key < $1.key } }.filter { $0.value.directory.failure == nil }.map(
                 \.value.log)
-        context.runOnPool {
+        context.runOnPool(for: .logChanges) {
             Result { for log in logs { try log.sync() } }
         } completion: { result in
             var scan = GroupScan()

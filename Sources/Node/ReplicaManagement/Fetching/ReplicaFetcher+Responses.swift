@@ -65,7 +65,7 @@ extension ReplicaFetcher {
         followed[id]?.leaderHighWatermark = Offset(data.highWatermark)
         if entry.replica.log.needsBucketCheck {
             entry.replica.log.markBucketChecked()
-            service.node.environment.pool.run { [log = entry.replica.log] in log.removeBucketCheckMarker() }
+            service.node.environment.pool(for: .maintenance).run { [log = entry.replica.log] in log.removeBucketCheckMarker() }
         }
         if var progress = balancerProgress?[id, default: CopyProgress()] {
             progress.record(end: requested.offset, leaderEnd: Offset(data.highWatermark), at: loop.now)
@@ -129,7 +129,7 @@ extension ReplicaFetcher {
         let completion = logChangeCompletion(for: id, entry: entry) { _, _ in }
         let loop = loop
         entry.replica.truncateFully(
-            startingAt: base, in: entry.epoch, pool: service.node.environment.pool, on: loop,
+            startingAt: base, in: entry.epoch, pool: service.node.environment.pool(for: .logChanges), on: loop,
             checkpoint: checkpointWriter(entry)
         ) { result in
             guard case .done = result else { return completion(result) }
@@ -170,7 +170,7 @@ extension ReplicaFetcher {
         let committed = entry.replica.highWatermark
         followed[id]?.isTruncating = true
         entry.replica.truncate(
-            to: target, in: entry.epoch, pool: service.node.environment.pool, on: loop,
+            to: target, in: entry.epoch, pool: service.node.environment.pool(for: .logChanges), on: loop,
             checkpoint: checkpointWriter(entry),
             completion: logChangeCompletion(for: id, entry: entry) { fetcher, end in
                 let fields = [
@@ -247,7 +247,7 @@ extension ReplicaFetcher {
                     return self.backOff(id, epoch: entry.epoch)
                 }
                 entry.replica.truncateFully(
-                    startingAt: start, in: entry.epoch, pool: self.service.node.environment.pool, on: self.loop,
+                    startingAt: start, in: entry.epoch, pool: self.service.node.environment.pool(for: .logChanges), on: self.loop,
                     checkpoint: self.checkpointWriter(entry),
                     completion: self.logChangeCompletion(for: id, entry: entry) { fetcher, end in
                         fetcher.service.node.logger.info(
@@ -271,7 +271,7 @@ extension ReplicaFetcher {
                 return self.handleOffsetRequestFailure(id, entry: entry)
             }
             entry.replica.reset(
-                at: beginning, in: entry.epoch, pool: self.service.node.environment.pool, on: self.loop,
+                at: beginning, in: entry.epoch, pool: self.service.node.environment.pool(for: .logChanges), on: self.loop,
                 checkpoint: self.checkpointWriter(entry),
                 completion: self.logChangeCompletion(for: id, entry: entry) { fetcher, end in
                     fetcher.service.node.logger.info(

@@ -389,7 +389,7 @@ final class ReplicaFetcher {
         guard !offsets.isEmpty else { return }
         isCheckpointing = true
         let fetcher = Confined(self, to: loop)
-        service.node.environment.pool.run { [replicas = service.local] in
+        service.node.environment.pool(for: .logChanges).run { [replicas = service.local] in
             let isWritten = replicas.tryWritingCheckpoints()
             fetcher.confinement.post { fetcher.value.handleCheckpointResult(offsets, isWritten: isWritten) }
         }

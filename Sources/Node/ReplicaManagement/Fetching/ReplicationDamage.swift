@@ -102,7 +102,7 @@ package final class ReplicationDamage: Sendable {
             if state.queued[check.replica.id] == nil { state.queued[check.replica.id] = check }
             return exchange(&state.isChecking, with: true)
         }
-        if !wasChecking { node.environment.pool.run { self.runNextCheck() } }
+        if !wasChecking { node.environment.pool(for: .maintenance).run { self.runNextCheck() } }
     }
 
     private func runNextCheck() {
@@ -113,7 +113,7 @@ package final class ReplicationDamage: Sendable {
         }
         guard let check else { return }
         if let finding = verify(check) { record(finding) } else { clear(after: check) }
-        node.environment.pool.run { self.runNextCheck() }
+        node.environment.pool(for: .maintenance).run { self.runNextCheck() }
     }
 
     /// Reads the checked range, and halves the read size after each error until it has isolated the batch.

@@ -39,7 +39,7 @@ package final class ShareStateCoordinators {
 
     private func prune(_ replica: Partition, below offset: Offset) {
         let logger = context.logger
-        context.node.environment.pool.run {
+        context.node.environment.pool(for: .maintenance).run {
             do throws(StorageError) {
                 // The recovery point must not lie below the new log start offset.
                 try replica.log.sync()

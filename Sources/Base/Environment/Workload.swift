@@ -1,0 +1,33 @@
+// The kinds of work that can be slow or come in bursts. Each has its own queue and thread limit, so it waits only for
+// work of the same kind, and never occupies `Environment.pool`.
+
+package enum Workload: CaseIterable, Sendable {
+    /// Reads of records that are not in the page cache. They wait for the disk instead of a CPU.
+    case reads
+    /// Searches that read a log, such as the lookup of an offset by timestamp.
+    case searches
+    /// Decoding the records of queues, share partitions and delay logs.
+    case queueScans
+    /// Rebuilding the state of a new leader from its log, and reading old metadata for a node that catches up.
+    case loading
+    /// Log changes that sync while a follower or a client waits, such as truncations and record deletions.
+    case logChanges
+    /// Checkpoints, retention, compaction, file deletion, directory moves and tiering.
+    case maintenance
+    /// Password checks.
+    case authentication
+    /// Work on the cluster metadata, such as applying an image. It has no thread limit, so each user must limit its own tasks.
+    case metadata
+
+    /// Enough concurrent reads to keep several disks busy.
+    private static let maxReads = 64
+
+    /// The most tasks that run at once. `poolThreads` is the limit of `Environment.pool`.
+    package func taskLimit(poolThreads: Int) -> Int {
+        switch self {
+        case .reads: Workload.maxReads
+        case .metadata: .max
+        case .searches, .queueScans, .loading, .logChanges, .maintenance, .authentication: poolThreads
+        }
+    }
+}
