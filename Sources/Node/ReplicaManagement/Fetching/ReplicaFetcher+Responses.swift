@@ -25,6 +25,9 @@ extension ReplicaFetcher {
         guard let entry = followedPartition(id, epoch: requested.leaderEpoch) else { return }
         switch data.errorCode {
         case .none where data.divergingEpoch.epoch >= 0:
+            // If the replica was with another fetcher meanwhile, its log may have been repaired and extended already.
+            let current = entry.replica.position(in: entry.epoch)
+            guard current?.offset == requested.offset, current?.lastEpoch == requested.lastEpoch else { return }
             truncate(
                 id, entry: entry, to: (LeaderEpoch(data.divergingEpoch.epoch), Offset(data.divergingEpoch.endOffset)))
         case .none: append(data, of: id, entry: entry, requested: requested)
@@ -65,7 +68,9 @@ extension ReplicaFetcher {
         followed[id]?.leaderHighWatermark = Offset(data.highWatermark)
         if entry.replica.log.needsBucketCheck {
             entry.replica.log.markBucketChecked()
-            service.node.environment.pool(for: .maintenance).run { [log = entry.replica.log] in log.removeBucketCheckMarker() }
+            service.node.environment.pool(for: .maintenance).run { [log = entry.replica.log] in
+                log.removeBucketCheckMarker()
+            }
         }
         if var progress = balancerProgress?[id, default: CopyProgress()] {
             progress.record(end: requested.offset, leaderEnd: Offset(data.highWatermark), at: loop.now)
@@ -80,11 +85,11 @@ extension ReplicaFetcher {
             batches: batches, epoch: entry.epoch, highWatermark: Offset(data.highWatermark),
             startOffset: Offset(data.logStartOffset))
         let fetcher = Confined(self, to: loop)
-        beginAppend()
+        let isAwaited = beginAppend(to: entry.replica, id: id)
         entry.replica.replicate(received, on: loop) { result in
             fetcher.value.handleAppendResult(received, of: id, entry: entry, result: result)
             if entry.replica.log.startOffset > entry.checkpointedStartOffset { fetcher.value.uncheckpointed.insert(id) }
-            fetcher.value.finishAppend()
+            fetcher.value.finishAppend(of: id, isAwaited: isAwaited)
         }
     }
 
@@ -247,7 +252,8 @@ extension ReplicaFetcher {
                     return self.backOff(id, epoch: entry.epoch)
                 }
                 entry.replica.truncateFully(
-                    startingAt: start, in: entry.epoch, pool: self.service.node.environment.pool(for: .logChanges), on: self.loop,
+                    startingAt: start, in: entry.epoch, pool: self.service.node.environment.pool(for: .logChanges),
+                    on: self.loop,
                     checkpoint: self.checkpointWriter(entry),
                     completion: self.logChangeCompletion(for: id, entry: entry) { fetcher, end in
                         fetcher.service.node.logger.info(
@@ -271,7 +277,8 @@ extension ReplicaFetcher {
                 return self.handleOffsetRequestFailure(id, entry: entry)
             }
             entry.replica.reset(
-                at: beginning, in: entry.epoch, pool: self.service.node.environment.pool(for: .logChanges), on: self.loop,
+                at: beginning, in: entry.epoch, pool: self.service.node.environment.pool(for: .logChanges),
+                on: self.loop,
                 checkpoint: self.checkpointWriter(entry),
                 completion: self.logChangeCompletion(for: id, entry: entry) { fetcher, end in
                     fetcher.service.node.logger.info(

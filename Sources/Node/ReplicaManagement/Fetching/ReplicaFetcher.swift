@@ -1,6 +1,9 @@
-// Replicates partitions from one leader broker to the followers on this node. Each round fetches, appends, and syncs if
-// the topic's flush policy requires it. The leader treats a fetch offset as an acknowledgement of all earlier records,
-// so the next fetch is sent only after the round has completed.
+// Replicates partitions from one leader broker to the followers on this node. Each round fetches and appends. The
+// leader treats a fetch offset as an acknowledgement of all earlier records, so a partition is not fetched again until
+// its append has completed, including any sync that the topic's flush policy requires.
+//
+// A fetcher for replicas that sync every record ends its round only after those syncs, so that they share a group
+// commit. Other fetchers never wait for a disk: a partition that needs an occasional sync sits out until it is done.
 //
 // A partition that hits an error or is being truncated is skipped while the others continue. An incremental fetch
 // session (KIP-227) lists all partitions once and afterward only those that changed.
@@ -52,6 +55,8 @@ final class ReplicaFetcher {
     let loop: any EventLoop
     let service: ReplicaService
     let settings: FetcherSettings
+    /// The log directory whose syncs the rounds wait for, if any.
+    private let syncedDirectory: DirectoryHealth?
     var followed: [TopicIdPartition: FollowedPartition] = [:]
     /// The partitions whose next fetch position may differ from the one in `session`, including removed ones.
     private var unsettled: Set<TopicIdPartition> = []
@@ -63,22 +68,29 @@ final class ReplicaFetcher {
     private var backoff = Backoff()
     private var timer: TimerToken?
     private var isRoundInProgress = false
+    private var isRoundScheduled = false
     private var isClosed = false
     /// Whether a fetch is in flight. Implies `isRoundInProgress`.
     private var isAwaitingResponse = false
     /// Whether `interruptParkedFetch` has already interrupted the in-flight fetch.
     private var isInterrupting = false
     private var session = FollowerSession()
-    /// The number of unfinished appends from the last response, plus one while `handleResponse` is still starting them.
-    /// Never negative, and 0 whenever a fetch is sent.
+    /// The number of unfinished appends that the round waits for, plus one while `handleResponse` is still starting
+    /// them. Never negative, and 0 whenever a fetch is sent.
     private var pendingAppendCount = 0
+    /// The partitions with an unfinished append that no round waits for. They are left out of fetches.
+    private var appending: Set<TopicIdPartition> = []
     /// The partitions whose log start offset may have changed since their last checkpoint.
     var uncheckpointed: Set<TopicIdPartition> = []
     private var isCheckpointing = false
     /// Set after a failed checkpoint.
     private var checkpointRetryAt: Instant?
 
-    init(from leader: NodeId, loop: any EventLoop, service: ReplicaService, isForBalancer: Bool) {
+    init(
+        from leader: NodeId, loop: any EventLoop, service: ReplicaService, isForBalancer: Bool,
+        syncedDirectory: DirectoryHealth?
+    ) {
+        self.syncedDirectory = syncedDirectory
         balancerProgress = isForBalancer ? [:] : nil
         self.leader = leader
         self.loop = loop
@@ -94,8 +106,7 @@ final class ReplicaFetcher {
         guard followed[id]?.epoch != epoch || followed[id]?.replica !== replica else { return }
         followed[id] = FollowedPartition(
             replica: replica, epoch: epoch, isThrottled: isThrottled, checkpointedStartOffset: replica.log.startOffset)
-        interruptParkedFetch()
-        startRound()
+        fetchSoon()
     }
 
     func remove(_ id: TopicIdPartition) {
@@ -129,6 +140,18 @@ final class ReplicaFetcher {
         }
     }
 
+    /// Gets a partition that is not in the current fetch into the next one without delay. Any number of calls in one
+    /// event-loop iteration start one round.
+    private func fetchSoon() {
+        interruptParkedFetch()
+        guard !isRoundInProgress, !isRoundScheduled else { return }
+        isRoundScheduled = true
+        loop.runNext {
+            self.isRoundScheduled = false
+            self.startRound()
+        }
+    }
+
     /// Makes the leader complete the in-flight fetch early. Otherwise a newly added partition, and its producers, would
     /// have to wait for the long poll to expire. A Martlet leader with the `queueRecovery` feature responds to a parked
     /// fetch as soon as another request arrives on the same connection, so an empty Metadata request is enough. The
@@ -151,12 +174,12 @@ final class ReplicaFetcher {
         if channel?.state == .closed { resetSession() }
         var changes = FollowerSession.Changes()
         var stillUnsettled: Set<TopicIdPartition> = []
-        // Checkpointed log start offsets are reported by the next fetch, so this one must not wait long.
-        var nextRetry = isCheckpointing ? loop.now + ReplicaFetcher.recheckDelay : .distantFuture
+        // The next fetch reports checkpointed log start offsets and completed appends, so this one must not wait long.
+        var nextRetry = isCheckpointing || !appending.isEmpty ? loop.now + ReplicaFetcher.recheckDelay : .distantFuture
         partitionCheckCount += unsettled.count
         for id in unsettled.sorted() {
             let entry = followed[id]
-            let position = entry.flatMap { fetchPosition(of: $0, nextRetry: &nextRetry) }
+            let position = appending.contains(id) ? nil : entry.flatMap { fetchPosition(of: $0, nextRetry: &nextRetry) }
             session.compare(id, position: position, into: &changes)
             if let entry, !isSettled(entry, position: position) { stillUnsettled.insert(id) }
         }
@@ -357,14 +380,28 @@ final class ReplicaFetcher {
             }
         }
         if response.sessionId == 0 { resetSession() } else { session.advance(in: response.sessionId) }
-        finishAppend()
+        finishAwaitedAppend()
     }
 
-    /// Registers an append in this round. Call it before starting the append, which may complete synchronously.
-    func beginAppend() { pendingAppendCount += 1 }
+    /// Registers an append, and returns whether the round waits for it. Call it before starting the append, which may
+    /// complete synchronously.
+    func beginAppend(to replica: Partition, id: TopicIdPartition) -> Bool {
+        let isAwaited = syncedDirectory.map { $0 === replica.directory } ?? false
+        if isAwaited { pendingAppendCount += 1 } else { appending.insert(id) }
+        return isAwaited
+    }
 
-    /// Marks an append as complete. The last one starts the next round.
-    func finishAppend() {
+    func finishAppend(of id: TopicIdPartition, isAwaited: Bool) {
+        guard !isAwaited else { return finishAwaitedAppend() }
+        appending.remove(id)
+        // Otherwise the end of the current round does both.
+        guard pendingAppendCount == 0, !isClosed else { return }
+        if !uncheckpointed.isEmpty { checkpointStartOffsets() }
+        fetchSoon()
+    }
+
+    /// The last call of a round starts the next round.
+    private func finishAwaitedAppend() {
         assert(pendingAppendCount > 0, "an append finished, but none was pending")
         pendingAppendCount -= 1
         guard pendingAppendCount == 0, !isClosed else { return }

@@ -3,7 +3,7 @@
 //
 // Replicas with the same leader share `num.replica.fetchers` fetchers, each of which belongs to one loop. Replicas that
 // the balancer is moving use separate fetchers, so that bulk copying never delays records that a producer is waiting
-// on.
+// on. So do the replicas that sync every record, for each log directory, because their rounds wait for its disk.
 //
 // Owner: the event loop.
 
@@ -12,6 +12,7 @@ import ClusterImage
 import Configuration
 import Controller
 package import Environment
+import Log
 import MetadataService
 import Partitions
 
@@ -21,9 +22,11 @@ package final class ReplicaFetchers {
         var leader: NodeId
         var number: Int
         var isForBalancer: Bool
+        /// The index of the log directory whose syncs the fetcher waits for, if any.
+        var syncedDirectory: Int?
 
         /// Gives fetchers a deterministic order, independent of the process's hash seed.
-        var sortKey: (NodeId, Int, Int) { (leader, number, isForBalancer ? 1 : 0) }
+        var sortKey: (NodeId, Int, Int, Int) { (leader, number, isForBalancer ? 1 : 0, syncedDirectory ?? -1) }
     }
 
     /// A follower replica and the fetcher it is assigned to.
@@ -70,6 +73,7 @@ package final class ReplicaFetchers {
     /// Returns the topic's follower replicas whose fetchers belong to this loop, by partition index.
     private func followedReplicas(_ topic: TopicView, image: ClusterImage) -> [Int32: FollowedReplica] {
         var found: [Int32: FollowedReplica] = [:]
+        let isSynced = SyncPolicy(topic.configuration).syncsEveryRecord
         for (index, replica) in topic.replicas {
             guard let partition = topic.image.partitions[index], partition.leader != .none,
                 partition.leader != service.node.nodeId
@@ -78,7 +82,9 @@ package final class ReplicaFetchers {
                 !partition.adding.isEmpty
                 && image.balanceTarget(of: TopicIdPartition(topic.id, partition: index)) == service.node.nodeId
             let key = Key(
-                leader: partition.leader, number: replica.slot(among: fetchersPerLeader), isForBalancer: isBalancerMove)
+                leader: partition.leader, number: replica.slot(among: fetchersPerLeader), isForBalancer: isBalancerMove,
+                syncedDirectory: isSynced
+                    ? service.local.directories.firstIndex { $0.health === replica.directory } : nil)
             guard loopIndex(of: key) == loop.index else { continue }
             found[index] = FollowedReplica(
                 key: key, replica: replica, epoch: partition.leaderEpoch,
@@ -88,7 +94,8 @@ package final class ReplicaFetchers {
     }
 
     /// Numbers the fetchers of all other brokers in sequence. If the broker IDs are consecutive, no loop has two
-    /// fetchers while another has none.
+    /// fetchers while another has none. A replica that changes its fetcher under the same leader stays on its loop, so
+    /// two fetchers never append to it at once.
     private func loopIndex(of key: Key) -> Int {
         let peer = Int(key.leader.rawValue) - (key.leader > service.node.nodeId ? 1 : 0)
         return (peer * fetchersPerLeader + key.number) % service.node.environment.loops.count
@@ -98,7 +105,9 @@ package final class ReplicaFetchers {
         if let existing = fetchers[key] { return existing }
         precondition(
             key.leader != .none && key.leader != service.node.nodeId, "a fetcher's leader must be another broker")
-        let fetcher = ReplicaFetcher(from: key.leader, loop: loop, service: service, isForBalancer: key.isForBalancer)
+        let fetcher = ReplicaFetcher(
+            from: key.leader, loop: loop, service: service, isForBalancer: key.isForBalancer,
+            syncedDirectory: key.syncedDirectory.map { service.local.directories[$0].health })
         fetchers[key] = fetcher
         return fetcher
     }
