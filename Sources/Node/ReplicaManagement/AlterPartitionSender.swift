@@ -22,7 +22,9 @@ final class AlterPartitionSender {
     private let controllerClient: ControllerClient
     private let loop: any EventLoop
     private let service: ReplicaService
-    private var pendingChanges: [Change] = []
+    /// The partitions of `pendingProposals`, oldest first.
+    private var pendingPartitions = Deque<Partition>()
+    private var pendingProposals: [ObjectIdentifier: InSyncProposal] = [:]
     /// Also true during the backoff before a retry.
     private var isRequestInFlight = false
     private var isClosed = false
@@ -43,32 +45,46 @@ final class AlterPartitionSender {
     /// partition only once and the newest change supersedes the others.
     func add(_ partition: Partition, proposal: InSyncProposal) {
         loop.assertInside()
-        pendingChanges.removeAll { $0.partition === partition }
-        pendingChanges.append(Change(partition: partition, proposal: proposal))
+        if pendingProposals.updateValue(proposal, forKey: ObjectIdentifier(partition)) == nil {
+            pendingPartitions.append(partition)
+        }
         sendNext()
     }
 
     func close() { isClosed = true }
 
     private func sendNext() {
-        guard !isRequestInFlight, !isClosed, !pendingChanges.isEmpty else { return }
+        guard !isRequestInFlight, !isClosed, !pendingProposals.isEmpty else { return }
         isRequestInFlight = true
-        let changes = Array(pendingChanges.prefix(AlterPartitionSender.maxPartitionsPerRequest))
-        pendingChanges.removeFirst(changes.count)
+        let changes = takeChanges()
         controllerClient.send(makeRequest(changes), deadline: loop.now + AlterPartitionSender.requestTimeout) {
             self.handleResponse(changes, response: try? $0.get())
         }
+    }
+
+    private func takeChanges() -> [Change] {
+        var changes: [Change] = []
+        while changes.count < AlterPartitionSender.maxPartitionsPerRequest {
+            guard let partition = pendingPartitions.popFirst() else { break }
+            guard let proposal = pendingProposals.removeValue(forKey: ObjectIdentifier(partition)) else {
+                preconditionFailure("a pending partition must have a proposal")
+            }
+            changes.append(Change(partition: partition, proposal: proposal))
+        }
+        return changes
     }
 
     private func makeRequest(_ changes: [Change]) -> AlterPartitionRequest {
         AlterPartitionRequest {
             $0.brokerId = service.node.nodeId.rawValue
             $0.brokerEpoch = service.node.brokerEpoch
+            var topicIndexes: [Uuid: Int] = [:]
             for change in changes {
                 let data = AlterPartitionRequest.PartitionData(change.partition.id.partition, proposal: change.proposal)
-                if let index = $0.topics.firstIndex(where: { $0.topicId == change.partition.topicId }) {
+                if let index = topicIndexes[change.partition.topicId] {
                     $0.topics[index].partitions.append(data)
                 } else {
+                    topicIndexes[change.partition.topicId] = $0.topics.count
                     $0.topics.append(
                         AlterPartitionRequest.TopicData {
                             $0.topicId = change.partition.topicId
@@ -83,13 +99,18 @@ final class AlterPartitionSender {
         precondition(isRequestInFlight, "received an AlterPartition response with no request in flight")
         isRequestInFlight = false
         var mustRetry = false
+        let results = response.map(AlterPartitionSender.results) ?? [:]
         for change in changes {
-            let result = response.flatMap { AlterPartitionSender.result(of: change.partition, in: $0) } ?? .unknown
+            let result = results[change.partition.key] ?? .unknown
             if case .decided(let decision) = result, let before = change.partition.leader?.inSync.count {
                 service.inSyncChanges.record(from: before, to: decision.inSync.count)
             }
             if case .retry(let proposal) = change.partition.handleResponse(result, to: change.proposal) {
-                pendingChanges.append(Change(partition: change.partition, proposal: proposal))
+                // A change that was queued meanwhile is newer.
+                if pendingProposals[ObjectIdentifier(change.partition)] == nil {
+                    pendingProposals[ObjectIdentifier(change.partition)] = proposal
+                    pendingPartitions.append(change.partition)
+                }
                 mustRetry = true
             }
         }
@@ -105,13 +126,19 @@ final class AlterPartitionSender {
         }
     }
 
-    /// Returns the result for `partition`, or nil if the response has a top-level error or omits the partition.
-    private static func result(of partition: Partition, in response: AlterPartitionResponse) -> InSyncResponse? {
-        guard !response.errorCode.isError else { return nil }
-        let topic = response.topics.first { $0.topicId == partition.topicId }
-        guard let data = topic?.partitions.first(where: { $0.partitionIndex == partition.id.partition }) else {
-            return nil
+    /// Returns no results if the response has a top-level error.
+    private static func results(in response: AlterPartitionResponse) -> [TopicIdPartition: InSyncResponse] {
+        guard !response.errorCode.isError else { return [:] }
+        var results: [TopicIdPartition: InSyncResponse] = [:]
+        for topic in response.topics {
+            for data in topic.partitions {
+                results[TopicIdPartition(topic.topicId, partition: data.partitionIndex)] = result(of: data)
+            }
         }
+        return results
+    }
+
+    private static func result(of data: AlterPartitionResponse.PartitionData) -> InSyncResponse {
         switch data.errorCode {
         case .none:
             return .decided(
