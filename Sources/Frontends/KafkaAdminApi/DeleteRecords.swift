@@ -96,24 +96,27 @@ final class DeleteRecordsOperation {
     private func deleteLocally() {
         let replicas = call.shard.replicas
         let deletions = pending
-        call.runOnPool(for: .logChanges, { () -> [Bool] in
-            let areDeleted = deletions.map { deletion in
-                DeleteRecordsOperation.runLoggingErrors(
-                    replicas, message: "cannot sync the log before deleting records"
+        call.runOnPool(
+            for: .logChanges,
+            { () -> [Bool] in
+                let areDeleted = deletions.map { deletion in
+                    DeleteRecordsOperation.runLoggingErrors(
+                        replicas, message: "cannot sync the log before deleting records"
+                    ) {
+                        () throws(StorageError) in
+                        try deletion.replica.log.sync()
+                        deletion.replica.advanceStart(to: deletion.offset)
+                    }
+                }
+                let isCheckpointed = DeleteRecordsOperation.runLoggingErrors(
+                    replicas, message: "cannot write log directory checkpoints"
                 ) {
                     () throws(StorageError) in
-                    try deletion.replica.log.sync()
-                    deletion.replica.advanceStart(to: deletion.offset)
+                    try replicas.local.writeCheckpoints()
                 }
+                return areDeleted.map { $0 && isCheckpointed }
             }
-            let isCheckpointed = DeleteRecordsOperation.runLoggingErrors(
-                replicas, message: "cannot write log directory checkpoints"
-            ) {
-                () throws(StorageError) in
-                try replicas.local.writeCheckpoints()
-            }
-            return areDeleted.map { $0 && isCheckpointed }
-        }) { areDone in
+        ) { areDone in
             for (deletion, isDone) in zip(self.pending, areDone) where !isDone {
                 self.finishPartition(deletion, code: .kafkaStorageError)
             }

@@ -119,7 +119,9 @@ package struct OffsetSearch: Sendable {
     private func run(for caller: any Caller, completion: @escaping ([Result<FoundOffset, PartitionError>]) -> Void) {
         let searchCount = parts.count { (try? $0.get().readsRecords) ?? false }
         if searchCount <= OffsetSearch.maxInlineSearches, let results = run(.memoryOnly) { return completion(results) }
-        caller.runOnPool(for: .searches, { self.run(.mayBlock) ?? self.parts.map { _ in .failure(.storage) } }, completion: completion)
+        caller.runOnPool(
+            for: .searches, { self.run(.mayBlock) ?? self.parts.map { _ in .failure(.storage) } },
+            completion: completion)
     }
 
     /// Returns nil if data is not in memory and `access` does not allow blocking.

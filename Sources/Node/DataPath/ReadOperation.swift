@@ -97,7 +97,9 @@ package final class ReadOperation {
         if let results = reader.read(afterAppend ? .memoryOnlyAfterAppend : .memoryOnly, scratch: context.headerScratch)
         {
             for index in results.indices {
-                if let ahead = results[index].readAhead { context.node.environment.pool(for: .reads).run { ahead.prefetch() } }
+                if let ahead = results[index].readAhead {
+                    context.node.environment.pool(for: .reads).run { ahead.prefetch() }
+                }
             }
             return finishOrPark(results, isFinalAttempt: isFinalAttempt)
         }

@@ -12,8 +12,14 @@ package final class TopicView: Sendable {
     package let configuration: TopicConfiguration
     /// Replicas on this node, by partition index.
     package let replicas: [Int32: Partition]
+    /// The partitions that are assigned to this node, but whose directories are not synced yet.
+    private let beingCreated: Set<Int32>
 
-    package init(image: TopicImage, configuration: TopicConfiguration, replicas: [Int32: Partition]) {
+    package init(
+        image: TopicImage, configuration: TopicConfiguration, replicas: [Int32: Partition],
+        beingCreated: Set<Int32> = []
+    ) {
+        self.beingCreated = beingCreated
         self.image = image
         self.configuration = configuration
         self.replicas = replicas
@@ -26,7 +32,9 @@ package final class TopicView: Sendable {
     /// to this node but its log has failed.
     package func replica(_ index: Int32, at node: NodeId) throws(PartitionError) -> Partition {
         guard let partition = image.partitions[index] else { throw .unknownPartition }
-        guard let replica = replicas[index] else { throw partition.replicas.contains(node) ? .storage : .notLeader }
+        guard let replica = replicas[index] else {
+            throw partition.replicas.contains(node) && !beingCreated.contains(index) ? .storage : .notLeader
+        }
         return replica
     }
 }

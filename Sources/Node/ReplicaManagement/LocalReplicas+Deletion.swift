@@ -13,11 +13,14 @@ import Synchronization
 
 extension LocalReplicas {
     /// Deletes replicas that have moved to other brokers.
-    func deleteReassignedReplicas(_ topic: TopicImage, before: TopicView?) {
-        guard let before else { return }
-        let removed = before.replicas.filter { !(topic.partitions[$0.key]?.replicas.contains(localId) ?? false) }
-        guard !removed.isEmpty else { return }
-        let logs = detach(TopicView(image: before.image, configuration: before.configuration, replicas: removed))
+    func deleteReassignedReplicas(of topics: [TopicImage], before: ClusterView) {
+        let logs = topics.flatMap { topic -> [(log: PartitionLog, directory: LogDirectory)] in
+            guard let old = before.byId[topic.id] else { return [] }
+            let removed = old.replicas.filter { !(topic.partitions[$0.key]?.replicas.contains(localId) ?? false) }
+            guard !removed.isEmpty else { return [] }
+            return detach(TopicView(image: old.image, configuration: old.configuration, replicas: removed))
+        }
+        guard !logs.isEmpty else { return }
         // A replica can return to this node with the same topic ID, so its checkpoint entries must not outlive it.
         pruneCheckpoints()
         for (directory, renamed) in renameForDeletion(logs) { scheduleRemoval(of: renamed, in: directory) }
@@ -47,6 +50,21 @@ extension LocalReplicas {
             } else {
                 scheduleRemoval(of: renamed, in: directory)
             }
+        }
+    }
+
+    /// Deletes new partition directories whose logs were never opened.
+    func deleteUnopened(_ replicas: [NewReplica]) {
+        var random = RandomSourceGenerator(environment.random)
+        for (directory, inDirectory) in groupByDirectory(replicas) {
+            var renamed: [RenamedLog] = []
+            for replica in inDirectory {
+                // A directory that remains is empty. It is replaced if the name is used again, or becomes a stray.
+                let path = try? directory.renameForDeletionWithoutSync(replica.id, id: Uuid.random(using: &random))
+                if let path { renamed.append((path, .zero)) }
+            }
+            guard !renamed.isEmpty else { continue }
+            environment.pool(for: .maintenance).run { [renamed] in self.scheduleRemoval(of: renamed, in: directory) }
         }
     }
 

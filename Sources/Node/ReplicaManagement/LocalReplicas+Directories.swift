@@ -157,31 +157,35 @@ extension LocalReplicas {
 
     // MARK: New replicas
 
-    /// Returns the replicas of `topic` that are new on this node, each with the index of its log directory. If a
-    /// replica has no assigned or preferred directory, chooses one and remembers it as preferred until the replica is
-    /// opened. Such replicas are omitted while any log directory is offline.
-    func placeNewReplicas(_ topic: TopicImage, before: TopicView?) -> [(id: TopicPartition, directory: Int)] {
-        let candidates = topic.sortedPartitions.filter {
-            $0.image.replicas.contains(localId) && before?.replicas[$0.index] == nil
+    /// Returns the replicas of `topics` that `isCandidate` selects and that are new on this node. If a replica has no
+    /// assigned or preferred directory, chooses one and remembers it as preferred until the replica is opened. Such
+    /// replicas are omitted while any log directory is offline.
+    func placeNewReplicas(of topics: [TopicImage], where isCandidate: (TopicImage, Int32) -> Bool) -> [NewReplica] {
+        let candidates = topics.flatMap { topic in
+            topic.partitions.filter { $0.value.replicas.contains(localId) && isCandidate(topic, $0.key) }
+                .sorted { $0.key < $1.key }
+                .map { (id: TopicPartition(topic.name, $0.key), topicId: topic.id, partition: $0.value) }
         }
         guard !candidates.isEmpty else { return [] }
         // A replica that looks new may already have a log in an offline directory.
         let areAllDirectoriesOnline = unopenedDirectories.isEmpty && directories.allSatisfy { !$0.health.isOffline }
-        return state.withLock { state in
-            var selector: DirectorySelector?
-            return candidates.compactMap { index, partition in
-                let id = TopicPartition(topic.name, index)
-                guard state.replicas[id] == nil, state.quarantined[id] == nil else { return nil }
-                if let directory = assignedDataDirectory(partition) { return (id, directory) }
+        var selector: DirectorySelector?
+        return candidates.compactMap { id, topicId, partition in
+            let directory = state.withLock { state -> Int? in
+                guard state.replicas[id] == nil, state.quarantined[id] == nil, state.creations[id] == nil else {
+                    return nil
+                }
+                if let directory = assignedDataDirectory(partition) { return directory }
                 if let preferred = state.preferredDirectories[id], isDataDirectory(preferred) {
-                    return directories.firstIndex { $0 === preferred }.map { (id, $0) }
+                    return directories.firstIndex { $0 === preferred }
                 }
                 guard areAllDirectoriesOnline else { return nil }
                 if selector == nil { selector = DirectorySelector(self, state: state) }
                 guard let directory = selector?.next() else { return nil }
                 state.preferredDirectories[id] = directories[directory]
-                return (id, directory)
+                return directory
             }
+            return directory.map { NewReplica(id: id, topicId: topicId, partition: partition, directory: $0) }
         }
     }
 
@@ -222,6 +226,9 @@ private struct DirectorySelector {
         let uncordoned = online.filter { !state.cordoned.contains(local.directoryIds[$0]) }
         var found: [ObjectIdentifier: Int] = [:]
         for entry in state.replicas.values { found[ObjectIdentifier(entry.directory), default: 0] += 1 }
+        for creation in state.creations.values {
+            found[ObjectIdentifier(directories[creation.replica.directory]), default: 0] += 1
+        }
         counts = (uncordoned.isEmpty ? online : uncordoned).map { ($0, found[ObjectIdentifier(directories[$0])] ?? 0) }
     }
 

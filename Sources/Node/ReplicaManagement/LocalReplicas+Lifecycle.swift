@@ -133,8 +133,9 @@ extension LocalReplicas {
 
     /// Opens the logs of `topic` that were ignored at startup. The startup metadata may have been stale or lost, or may
     /// have ended with a deletion that was never committed.
-    func openIgnored(of topic: TopicImage, image: ClusterImage, configuration: TopicConfiguration) {
+    func openIgnored(of topic: TopicImage, image: ClusterImage) {
         guard state.withLock({ !$0.ignored.isEmpty }) else { return }
+        let configuration = configuration(of: topic, image: image)
         for (index, partition) in topic.sortedPartitions where partition.replicas.contains(localId) {
             let id = TopicPartition(topic.name, index)
             for log in state.withLock({ $0.ignored[id] }) ?? []

@@ -20,18 +20,21 @@ extension LocalReplicas {
         for logDirectory in directories where !logDirectory.health.isOffline {
             do throws(StorageError) {
                 let listing = try logDirectory.listing()
+                var renamedCount = 0
                 for id in listing.partitions
                 where id != MetadataStore.partition && !isOpenAndAssigned(id, in: logDirectory, of: image) {
-                    hasStrays =
-                        renameStray(
-                            id, directory: logDirectory.directory(of: id), logDirectory: logDirectory, unlessIn: image)
-                        || hasStrays
+                    let isRenamed = renameStray(
+                        id, directory: logDirectory.directory(of: id), logDirectory: logDirectory, unlessIn: image)
+                    if isRenamed { renamedCount += 1 }
+                    hasStrays = hasStrays || isRenamed
                 }
                 // List again, because closing a stray also drops its future replica.
                 let futures = listing.futures.isEmpty ? [] : try logDirectory.listing().futures
                 for (id, copy) in futures where self.futures.future(of: id)?.future.log.directory != copy {
-                    _ = renameStray(id, directory: copy, logDirectory: logDirectory, unlessIn: image)
+                    let isRenamed = renameStray(id, directory: copy, logDirectory: logDirectory, unlessIn: image)
+                    if isRenamed { renamedCount += 1 }
                 }
+                if renamedCount > 0 { try logDirectory.fileSystem.storage.syncDirectory(logDirectory.path) }
             } catch {
                 logger.error(
                     "log", message: "cannot search a log directory for stray replicas",
@@ -49,7 +52,8 @@ extension LocalReplicas {
         return image.topics[open.partition.topicId]?.partitions[id.partition]?.replicas.contains(localId) == true
     }
 
-    /// Renames `directory` unless `image` assigns its partition to this node, and returns whether it did.
+    /// Renames `directory` unless `image` assigns its partition to this node, and returns whether it did. The caller
+    /// must sync the log directory.
     private func renameStray(
         _ id: TopicPartition, directory: String, logDirectory: LogDirectory, unlessIn image: ClusterImage
     ) -> Bool {
@@ -59,7 +63,7 @@ extension LocalReplicas {
             guard topic?.partitions[id.partition]?.replicas.contains(localId) != true else { return false }
             if directory == logDirectory.directory(of: id) { close(id, logDirectory: logDirectory) }
             var random = RandomSourceGenerator(environment.random)
-            let target = try logDirectory.renameStray(directory, of: id, id: Uuid.random(using: &random))
+            let target = try logDirectory.renameStrayWithoutSync(directory, of: id, id: Uuid.random(using: &random))
             logger.warning(
                 "log",
                 message: """

@@ -14,8 +14,8 @@
 //   partition exists, and otherwise renamed as a stray.
 //
 // Threading: loading and applying metadata have one caller at a time, first the startup thread and then one thread pool
-// job per image. Checkpointing, retention, compaction and directory moves run concurrently on the thread pool. A mutex
-// guards the shared `State`, which checkpointing only reads.
+// job per image. Checkpointing, retention, compaction, directory moves and the creation of partition directories run
+// concurrently on the thread pool. A mutex guards the shared `State`, which checkpointing only reads.
 //
 // Failure handling:
 // - After a transient error, such as a full disk, opening the log is retried with the next `apply`.
@@ -48,6 +48,8 @@ package final class LocalReplicas: Sendable {
         var quarantined: [TopicPartition: QuarantinedLog] = [:]
         /// Logs unknown to the startup metadata. Cleared once the metadata contains this process's registration.
         var ignored: [TopicPartition: [IgnoredLog]] = [:]
+        /// New replicas whose partition directories are created in the background.
+        var creations: [TopicPartition: Creation] = [:]
         /// Topics to process again in the next `apply`, for example because a full disk kept a replica from opening.
         var topicsToRetry: Set<Uuid> = []
         /// Elected replicas that must check tiered storage for existing records before they lead.
@@ -135,6 +137,8 @@ package final class LocalReplicas: Sendable {
     package let onDelayedLeadership = Mutex<(@Sendable () -> Void)?>(nil)
     /// One sync queue per log directory, in the same order as `directories`.
     package let syncs: [SyncQueue]
+    /// For each log directory, the queue that creates its partition directories, one batch at a time.
+    let creationQueues: [LimitedPool]
     let isCheckpointScheduled = Atomic(false)
     let activeQueues = ActiveQueues()
     /// For each queue, the base offset of its active segment and when that segment was first seen to contain deleted
@@ -163,6 +167,7 @@ package final class LocalReplicas: Sendable {
         maintenance = LogMaintenance(
             environment: environment, logger: logger, directories: directories.map(\.health),
             lastAlive: directories.compactMap(\.lastAlive).max())
+        creationQueues = directories.map { _ in LimitedPool(environment.pool(for: .metadata), limit: 1) }
         syncs = directories.map { logDirectory in
             SyncQueue(
                 for: logDirectory.health, disk: logDirectory.disk, writeback: logDirectory.writeback,
@@ -188,6 +193,7 @@ package final class LocalReplicas: Sendable {
             changedTopics.includesAllTopics || isFirstWithRegistration
             ? Set(image.topics.keys).union(before.byId.keys) : changedTopics.topics
         ids.formUnion(detachOfflineReplicas())
+        ids.formUnion(finishCreations(image))
         ids.formUnion(
             state.withLock { state in
                 defer { state.topicsToRetry = [] }
@@ -205,18 +211,22 @@ package final class LocalReplicas: Sendable {
         deleteQuarantined(image)
         // Until then, `before` may show the state of an earlier process.
         let wasRegistered = !isFirstWithRegistration && state.withLock { $0.isRegistered }
-        if !wasRegistered { recovery.markLogsToCreate(of: ids.compactMap { image.topics[$0] }) }
+        let topics = ids.sorted().compactMap { image.topics[$0] }
+        if !wasRegistered { recovery.markLogsToCreate(of: topics) }
+        if isFirstWithRegistration {
+            for topic in topics { openIgnored(of: topic, image: image) }
+        }
+        deleteReassignedReplicas(of: topics, before: before)
+        createMissingDirectories(of: topics.map(withoutIgnoredLogs), image: image, before: before)
         // A broker joining or leaving changes many partitions but no settings, so avoid recomputing their
         // configurations.
         let canReuseConfigurations =
             ids.count > 100 && image.configurations.changedKeys(since: before.image.configurations).isEmpty
-        for id in ids.sorted() {
-            guard let topic = image.topics[id] else { continue }
-            let previous = before.byId[id]
+        for topic in topics {
+            let previous = before.byId[topic.id]
             let configuration =
                 (canReuseConfigurations ? previous?.configuration : nil) ?? configuration(of: topic, image: image)
-            if isFirstWithRegistration { openIgnored(of: topic, image: image, configuration: configuration) }
-            byId[id] = updateTopic(
+            byId[topic.id] = updateTopic(
                 topic, configuration: configuration, before: previous, wasRegistered: wasRegistered, image: image)
         }
         if isFirstWithRegistration { state.withLock { $0.ignored = [:] } }
@@ -233,12 +243,15 @@ package final class LocalReplicas: Sendable {
         _ topic: TopicImage, configuration: TopicConfiguration, before: TopicView?, wasRegistered: Bool,
         image: ClusterImage
     ) -> TopicView {
-        deleteReassignedReplicas(topic, before: before)
         let openable = withoutIgnoredLogs(topic)
-        createPartitionDirectories(openable, before: before)
+        var beingCreated: Set<Int32> = []
         var replicas: [Int32: Partition] = [:]
         for (index, partition) in openable.sortedPartitions where partition.replicas.contains(localId) {
             let id = TopicPartition(topic.name, index)
+            if before?.replicas[index] == nil, state.withLock({ $0.creations[id] != nil }) {
+                beingCreated.insert(index)
+                continue
+            }
             do throws(StorageError) {
                 let known = before?.replicas[index].flatMap { $0.directory.isOffline || isQuarantined(id) ? nil : $0 }
                 let replica =
@@ -257,7 +270,7 @@ package final class LocalReplicas: Sendable {
                     fields: [("partition", "\(id)"), ("reason", "\(error)")])
             }
         }
-        return TopicView(image: topic, configuration: configuration, replicas: replicas)
+        return TopicView(image: topic, configuration: configuration, replicas: replicas, beingCreated: beingCreated)
     }
 
     /// Omits the partitions that have an ignored log. The metadata before this process's registration may show an
@@ -272,31 +285,6 @@ package final class LocalReplicas: Sendable {
     }
 
     private func isQuarantined(_ id: TopicPartition) -> Bool { state.withLock { $0.quarantined[id] != nil } }
-
-    /// Creates the directories for a topic's new partitions, in one batch per log directory.
-    private func createPartitionDirectories(_ topic: TopicImage, before: TopicView?) {
-        var missing: [[TopicPartition]] = directories.map { _ in [] }
-        for (id, logDirectory) in placeNewReplicas(topic, before: before)
-        where !directories[logDirectory].health.isOffline {
-            guard directories[logDirectory].fileSystem.isMissing(directories[logDirectory].directory(of: id)) else {
-                continue
-            }
-            missing[logDirectory].append(id)
-        }
-        for (index, partitions) in missing.enumerated() where !partitions.isEmpty {
-            do {
-                try recovery.saveUnverified(in: directories[index])
-                try directories[index].createPartitions(partitions, topicId: topic.id)
-                for other in directories where other !== directories[index] {
-                    for id in partitions { removePartiallyCreatedLog(of: id, in: other) }
-                }
-            } catch {
-                logger.error(
-                    "log", message: "cannot create a topic's logs",
-                    fields: [("topic", topic.name), ("reason", "\(error)")])
-            }
-        }
-    }
 
     /// Returns the replica if it is already open. Otherwise reopens or replaces its quarantined log, or creates a new
     /// log.
@@ -328,19 +316,17 @@ package final class LocalReplicas: Sendable {
                 id, directory: logDirectory, delay: .milliseconds(configuration.fileDeleteDelayMilliseconds))
         }
         let isNew = try logDirectory.fileSystem.storage.attributes(directory) == nil
-        try recovery.saveUnverified(in: logDirectory)
+        try recovery.saveNewlyUnverified(in: logDirectory)
         if isNew {
             try logDirectory.createPartitions([id], topicId: topicId)
             for other in directories where other !== logDirectory { removePartiallyCreatedLog(of: id, in: other) }
         }
-        // An image that predates this process's registration may be stale, and the topic may have uploaded segments to
-        // tiered storage since then.
-        let isCurrent = state.withLock { $0.isRegistered }
-        let isTiered = configuration.tiering != nil
+        var lacksMarker = mayBeInBucket(partition, isTiered: configuration.tiering != nil)
+        // A batch has usually synced the marker already.
+        if lacksMarker { lacksMarker = try !logDirectory.hasBucketCheckMarker(id) }
         return try open(
             id, of: topic, configuration: configuration, in: logDirectory,
-            history: LogHistory(isClean: isNew, isNew: true),
-            mayBeInBucket: isCurrent ? isTiered && partition.leaderEpoch.rawValue > 0 : isTiered || node.hasBucket)
+            history: LogHistory(isClean: isNew, isNew: true), mayBeInBucket: lacksMarker)
     }
 
     /// Returns the index of the log directory that the metadata assigns to the local replica, if any. Always 0 on a

@@ -27,6 +27,8 @@ package struct MissingRecordRecovery: Sendable {
         var elections: [TopicIdPartition: Election] = [:]
         /// Counts the changes to the keys of `unverified`.
         fileprivate var listVersion = 0
+        /// The `listVersion` after the last addition.
+        fileprivate var additionVersion = 0
         /// The version in each log directory's `unverified-logs` file.
         fileprivate var savedVersions: [ObjectIdentifier: Int] = [:]
         /// Whether the node registers with its clean-shutdown epoch, which asserts that its logs are complete.
@@ -67,6 +69,7 @@ package struct MissingRecordRecovery: Sendable {
             for key in keys where state.recovery.unverified[key] == nil {
                 state.recovery.unverified[key] = UnverifiedReplica(formerEnd: formerEnd)
                 state.recovery.listVersion += 1
+                state.recovery.additionVersion = state.recovery.listVersion
             }
         }
     }
@@ -89,6 +92,13 @@ package struct MissingRecordRecovery: Sendable {
             }
         }
         local.state.withLock { $0.recovery.savedVersions[id] = max($0.recovery.savedVersions[id] ?? 0, version) }
+    }
+
+    /// Like `saveUnverified`, but does nothing if replicas have only been removed from the list.
+    func saveNewlyUnverified(in directory: LogDirectory) throws(StorageError) {
+        let id = ObjectIdentifier(directory)
+        let isSaved = local.state.withLock { $0.recovery.savedVersions[id] ?? 0 >= $0.recovery.additionVersion }
+        if !isSaved { try saveUnverified(in: directory) }
     }
 
     /// Discards the state of a deleted replica.

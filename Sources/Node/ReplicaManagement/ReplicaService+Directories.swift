@@ -18,7 +18,7 @@ extension ReplicaService {
     func startDiskSpaceChecks() {
         node.every(.seconds(1)) {
             self.node.environment.pool.run { self.measureSpace() }
-            if self.local.hasTopicsToRetry { self.reapplyImage() }
+            if self.local.hasTopicsToRetry { self.reapplyImage(isUrgent: false) }
         }
     }
 

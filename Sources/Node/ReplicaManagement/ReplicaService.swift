@@ -2,6 +2,9 @@
 // the logs and log directories.
 //
 // Images are applied one at a time on the thread pool. The resulting `ClusterView` is then posted to every event loop.
+//
+// An image that adds replicas is held until their directories are synced, so that a client can use a topic as soon as
+// it sees it. An urgent update, such as a failover, ends the hold. The new replicas then appear in a later view.
 
 package import Basics
 package import ClusterImage
@@ -38,6 +41,12 @@ package final class ReplicaService: Sendable {
         var isApplying = false
         /// Updates that arrived while another image was being applied, coalesced into one. Nil unless `isApplying`.
         var pendingView: PendingView?
+        /// The update that waits for its partition directories. Nil unless `isApplying`, and while `pendingView` is urgent.
+        var heldView: PendingView?
+        /// Identifies the latest hold.
+        var holdCount = 0
+        /// The image of the last `publish`.
+        var latestImage: ClusterImage
         /// Sends ISR changes to the controller.
         var alterPartitionSender: Confined<AlterPartitionSender>?
         /// Checks whether other replicas have records that logs of this node lack.
@@ -53,6 +62,17 @@ package final class ReplicaService: Sendable {
         var image: ClusterImage?
         var changedTopics = MetadataDriver.ChangedTopics()
         var completions: [Confined<() -> Void>] = []
+        /// Existing partitions cannot take writes until the update is applied.
+        var isUrgent = false
+
+        func followed(by next: PendingView) -> PendingView {
+            var merged = self
+            merged.image = next.image ?? image
+            merged.changedTopics.formUnion(next.changedTopics)
+            merged.completions += next.completions
+            merged.isUrgent = isUrgent || next.isUrgent
+            return merged
+        }
     }
 
     private let hasAppliedImage = Atomic(false)
@@ -65,7 +85,7 @@ package final class ReplicaService: Sendable {
         damage = ReplicationDamage(node: node, local: local)
         maxReplicaLag = .milliseconds(node.configuration[BrokerKeys.replicaLagTimeMaxMs])
         let view = ClusterView(image: image)
-        state = Mutex(State(view: ClusterView(view, frontendState: indexer?(view, nil))))
+        state = Mutex(State(view: ClusterView(view, frontendState: indexer?(view, nil)), latestImage: image))
     }
 
     package var view: ClusterView { state.withLock { $0.view } }
@@ -131,60 +151,93 @@ package final class ReplicaService: Sendable {
     package func publish(
         _ image: ClusterImage, changedTopics: MetadataDriver.ChangedTopics, completion: @escaping () -> Void
     ) {
+        let previous = state.withLock { exchange(&$0.latestImage, with: image) }
         enqueueImage(
             PendingView(
-                image: image, changedTopics: changedTopics, completions: [Confined(completion, to: node.controllerLoop)]
-            ))
+                image: image, changedTopics: changedTopics,
+                completions: [Confined(completion, to: node.controllerLoop)],
+                isUrgent: image.hasFailover(since: previous, in: changedTopics)))
     }
 
-    /// Applies the current image again, for example to retry after a failure.
-    package func reapplyImage() { enqueueImage(PendingView()) }
+    /// Applies the current image again, for example to retry after a failure. An urgent call does not wait for new
+    /// partition directories.
+    package func reapplyImage(isUrgent: Bool = true) { enqueueImage(PendingView(isUrgent: isUrgent)) }
 
     private func enqueueImage(_ next: PendingView) {
-        let isFirst = state.withLock { state in
+        let ready = state.withLock { state -> PendingView? in
             guard state.isApplying else {
                 state.isApplying = true
-                return true
+                return next
             }
-            var pending = state.pendingView ?? PendingView()
-            pending.image = next.image ?? pending.image
-            pending.changedTopics.formUnion(next.changedTopics)
-            pending.completions += next.completions
+            let pending = state.pendingView.take()?.followed(by: next) ?? next
+            if pending.isUrgent, let held = state.heldView.take() { return held.followed(by: pending) }
             state.pendingView = pending
-            return false
+            return nil
         }
-        if isFirst { applyOnPool(next) }
+        if let ready { applyOnPool(ready) }
     }
 
     private func applyOnPool(_ next: PendingView) {
-        node.environment.pool.run {
-            let before = self.view
-            // The size of a queue's segments depends on its disk.
-            if !self.hasAppliedImage.exchange(true, ordering: .relaxed) { self.measureSpace() }
-            defer { self.node.memory.setReplicaCount(self.local.state.withLock { $0.replicas.count }) }
-            let applied = self.local.apply(
-                next.image ?? before.image, changedTopics: next.changedTopics, before: before)
-            let view = ClusterView(applied, frontendState: self.indexer?(applied, before))
-            let observers = self.state.withLock { state in
-                precondition(state.isApplying && state.view === before, "metadata images must be applied one at a time")
-                state.view = view
-                return state.observers
-            }
-            // A change to any broker registration can affect the ISR of every partition.
-            let affected = before.image.brokers == view.image.brokers ? view.changedTopicIds : nil
-            let remainingObservers = SharedCounter(observers.count)
-            let loop = self.node.controllerLoop
-            for observer in observers {
-                observer.confinement.post {
-                    observer.value(view)
-                    guard remainingObservers.decrement() == 0 else { return }
-                    // Freeing a view can take as long as building it.
-                    self.node.environment.pool.run { withExtendedLifetime(before) {} }
-                    loop.post { self.finishApplying(affected, completions: next.completions) }
-                }
-            }
-            if observers.isEmpty { loop.post { self.finishApplying(affected, completions: next.completions) } }
+        node.environment.pool(for: .metadata).run {
+            let isHeld = self.startCreatingReplicas(for: next)
+            if !isHeld { self.apply(next) }
         }
+    }
+
+    /// Starts creating the directories of the replicas that `next` adds. Returns whether `next` is held for them.
+    private func startCreatingReplicas(for next: PendingView) -> Bool {
+        guard let image = next.image else { return false }
+        let replicas = local.reserveNewReplicas(image, changedTopics: next.changedTopics, before: view)
+        guard !replicas.isEmpty else { return false }
+        let hold = state.withLock { state -> Int? in
+            guard !next.isUrgent, state.pendingView?.isUrgent != true else { return nil }
+            state.heldView = next
+            state.holdCount += 1
+            return state.holdCount
+        }
+        local.createInBackground(replicas, image: image, on: node.controllerLoop) { isLast in
+            self.handleCreatedDirectories(hold: hold, isLast: isLast)
+        }
+        return hold != nil
+    }
+
+    private func handleCreatedDirectories(hold: Int?, isLast: Bool) {
+        let (isHeld, released) = state.withLock { state -> (Bool, PendingView?) in
+            guard hold == state.holdCount, state.heldView != nil else { return (false, nil) }
+            return (true, isLast ? state.heldView.take() : nil)
+        }
+        guard isHeld else { return reapplyImage(isUrgent: false) }
+        if let released { node.environment.pool(for: .metadata).run { self.apply(released) } }
+    }
+
+    /// Runs on the thread pool.
+    private func apply(_ next: PendingView) {
+        let before = view
+        // The size of a queue's segments depends on its disk.
+        if !hasAppliedImage.exchange(true, ordering: .relaxed) { measureSpace() }
+        defer { node.memory.setReplicaCount(local.state.withLock { $0.replicas.count }) }
+        let applied = local.apply(
+            next.image ?? before.image, changedTopics: next.changedTopics, before: before)
+        let view = ClusterView(applied, frontendState: indexer?(applied, before))
+        let observers = state.withLock { state in
+            precondition(state.isApplying && state.view === before, "metadata images must be applied one at a time")
+            state.view = view
+            return state.observers
+        }
+        // A change to any broker registration can affect the ISR of every partition.
+        let affected = before.image.brokers == view.image.brokers ? view.changedTopicIds : nil
+        let remainingObservers = SharedCounter(observers.count)
+        let loop = node.controllerLoop
+        for observer in observers {
+            observer.confinement.post {
+                observer.value(view)
+                guard remainingObservers.decrement() == 0 else { return }
+                // Freeing a view can take as long as building it.
+                self.node.environment.pool.run { withExtendedLifetime(before) {} }
+                loop.post { self.finishApplying(affected, completions: next.completions) }
+            }
+        }
+        if observers.isEmpty { loop.post { self.finishApplying(affected, completions: next.completions) } }
     }
 
     private func finishApplying(_ affected: Set<Uuid>?, completions: [Confined<() -> Void>]) {
@@ -204,5 +257,21 @@ package final class ReplicaService: Sendable {
     /// Returns the inter-broker endpoint of `id`; nil if it is not registered or has none.
     func interBrokerEndpoint(of id: NodeId) -> BrokerImage.Endpoint? {
         image.brokers[id]?.endpoint(node.configuration.interBrokerListener)
+    }
+}
+
+extension ClusterImage {
+    /// Whether a partition of `previous` has a new leader or has lost an in-sync replica.
+    fileprivate func hasFailover(since previous: ClusterImage, in changed: MetadataDriver.ChangedTopics) -> Bool {
+        let ids = changed.includesAllTopics ? Set(topics.keys) : changed.topics
+        return ids.contains { id in
+            guard let old = previous.topics[id], let new = topics[id] else { return false }
+            return old.partitions.contains { index, before in
+                guard let after = new.partitions[index], after.partitionEpoch != before.partitionEpoch else {
+                    return false
+                }
+                return after.leaderEpoch != before.leaderEpoch || !before.inSync.allSatisfy(after.inSync.contains)
+            }
+        }
     }
 }

@@ -148,7 +148,9 @@ final class Catalog {
                 writtenHashes = [:]
                 latestDescription = last
             }
-            service.context.runOnPool(for: .maintenance, { [description = ClusterDescription(service)] in description.documents }) {
+            service.context.runOnPool(
+                for: .maintenance, { [description = ClusterDescription(service)] in description.documents }
+            ) {
                 [self] texts in
                 writtenHashes = writtenHashes.filter { texts[$0.key] != nil || !$0.key.hasPrefix("topics/") }
                 write(texts) { [self] isWritten in

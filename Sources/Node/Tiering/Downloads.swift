@@ -263,7 +263,8 @@ final class Downloads {
         let name = entry.remote.directory.log(object.name)
         let fileSystem = context.node.environment.fileSystem
         let store = bucket.store
-        context.runOnPool(for: .reads, { ChunkCache.makeFile(in: directory, fileSystem: fileSystem) }) { [self] created in
+        context.runOnPool(for: .reads, { ChunkCache.makeFile(in: directory, fileSystem: fileSystem) }) {
+            [self] created in
             switch created {
             case .failure(let error): completion(.success(.failure(.file(error))))
             case .success(let file):

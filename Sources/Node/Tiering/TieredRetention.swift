@@ -109,7 +109,9 @@ final class TieredRetention {
             }
             verify(expired[...], verified: []) { [self] verified in
                 let loop = service.context.loop
-                service.context.runOnPool(for: .maintenance, { local.removeLocalCopies(of: verified, appendingOn: loop) }) { [self] in
+                service.context.runOnPool(
+                    for: .maintenance, { local.removeLocalCopies(of: verified, appendingOn: loop) }
+                ) { [self] in
                     isTrimming = false
                     for entry in entries { entry.retentionTask.isTaken = false }
                 }

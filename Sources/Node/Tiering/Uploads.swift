@@ -162,7 +162,8 @@ final class Uploads {
     /// Skips a damaged batch so that the records after it are still uploaded. All replicas keep the skipped records on
     /// disk.
     private func skipDamage(in offsets: Range<Offset>, of entry: TieredReplica) {
-        service.context.runOnPool(for: .maintenance, { [log = entry.log] in log.endOfDamage(in: offsets) }) { [self] end in
+        service.context.runOnPool(for: .maintenance, { [log = entry.log] in log.endOfDamage(in: offsets) }) {
+            [self] end in
             entry.remote.state.withLock {
                 $0.unreadable.append(offsets.lowerBound..<end)
                 $0.unreadable.sort { $0.lowerBound < $1.lowerBound }

@@ -197,7 +197,9 @@ final class DelayLogLeader {
                 }
                 completion(try? result.get())
             }, to: context.loop)
-        LogScanTask(work, replica: replica, epoch: epoch, pool: context.node.environment.pool(for: .queueScans), finish: finish).advance()
+        LogScanTask(
+            work, replica: replica, epoch: epoch, pool: context.node.environment.pool(for: .queueScans), finish: finish
+        ).advance()
     }
 
     /// Loads the state once everything that previous leaders wrote is committed.

@@ -209,7 +209,11 @@ final class SharePartitionLeader {
             return window
         }
         // Millions of ranges would stall the loop.
-        if stored.packed == nil { activate(makeWindow()) } else { runOnPool(for: .loading, makeWindow, completion: activate) }
+        if stored.packed == nil {
+            activate(makeWindow())
+        } else {
+            runOnPool(for: .loading, makeWindow, completion: activate)
+        }
     }
 
     /// Discards the state of records that the log has lost. Nothing is delivered or deleted until the coordinator has

@@ -22,9 +22,45 @@ extension LogDirectory {
     private static let maxFileNameBytes = 255
     private static let maxTopicNameLength = 249
 
+    package struct NewPartition: Sendable {
+        package var id: TopicPartition
+        package var topicId: Uuid
+        /// Tiered storage may have records of the partition, so the directory gets a bucket check marker.
+        package var mayBeInBucket: Bool
+
+        package init(_ id: TopicPartition, topicId: Uuid, mayBeInBucket: Bool = false) {
+            self.id = id
+            self.topicId = topicId
+            self.mayBeInBucket = mayBeInBucket
+        }
+    }
+
+    /// Creates the directories of new partitions, and syncs them. Many partitions share two whole-disk syncs.
+    package func createPartitions(_ partitions: [NewPartition]) throws(StorageError) {
+        let batch =
+            partitions.count >= LogDirectory.minFilesForDiskSync ? disk.map { SyncBatch(fileSystem, disk: $0) } : nil
+        for partition in partitions {
+            try create(
+                directory(of: partition.id), topicId: partition.topicId, mayBeInBucket: partition.mayBeInBucket,
+                fileSystem: batch ?? fileSystem)
+        }
+        try batch?.commit()
+    }
+
+    package func createPartitions(_ partitions: [TopicPartition], topicId: Uuid) throws(StorageError) {
+        try createPartitions(partitions.map { NewPartition($0, topicId: topicId) })
+    }
+
+    package func hasBucketCheckMarker(_ partition: TopicPartition) throws(StorageError) -> Bool {
+        try fileSystem.storage.attributes(directory(of: partition) + "/" + TieringMarkerFiles.bucketCheckName) != nil
+    }
+
     /// Creates a partition directory with `partition.metadata`, and syncs both.
-    func create(_ directory: String, topicId: Uuid, fileSystem: any FileSystem) throws(StorageError) {
+    private func create(
+        _ directory: String, topicId: Uuid, mayBeInBucket: Bool = false, fileSystem: any FileSystem
+    ) throws(StorageError) {
         try fileSystem.storage.createDirectory(directory)
+        if mayBeInBucket { try TieringMarkerFiles.requireBucketCheck(directory, fileSystem: fileSystem) }
         try fileSystem.storage.syncDirectory(path)
         try write(topicId, to: directory, fileSystem: fileSystem)
     }
@@ -93,6 +129,15 @@ extension LogDirectory {
     package func renameForDeletionWithoutSync(_ partition: TopicPartition, id: Uuid) throws(StorageError) -> String {
         let target = renamedPath(of: partition, id: id, suffix: LogDirectory.deletedSuffix)
         try fileSystem.storage.rename(directory(of: partition), to: target)
+        return target
+    }
+
+    /// Like `renameStray`, but the caller must sync the log directory, once for any number of renames.
+    package func renameStrayWithoutSync(
+        _ directory: String, of partition: TopicPartition, id: Uuid
+    ) throws(StorageError) -> String {
+        let target = renamedPath(of: partition, id: id, suffix: LogDirectory.straySuffix)
+        try fileSystem.storage.rename(directory, to: target)
         return target
     }
 

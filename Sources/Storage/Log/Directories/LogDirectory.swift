@@ -221,19 +221,6 @@ package final class LogDirectory: Sendable {
 
     package func directory(of partition: TopicPartition) -> String { path + "/" + partition.description }
 
-    /// Creates the directories of new partitions, and syncs them.
-    package func createPartitions(_ partitions: [TopicPartition], topicId: Uuid) throws(StorageError) {
-        guard partitions.count >= LogDirectory.minFilesForDiskSync, let disk else {
-            for partition in partitions {
-                try create(directory(of: partition), topicId: topicId, fileSystem: fileSystem)
-            }
-            return
-        }
-        let batch = SyncBatch(fileSystem, disk: disk)
-        for partition in partitions { try create(directory(of: partition), topicId: topicId, fileSystem: batch) }
-        try batch.commit()
-    }
-
     // MARK: Checkpoints
 
     /// The content of the checkpoints.
