@@ -6,6 +6,7 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <stdarg.h>
 #include <stdatomic.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -32,6 +33,7 @@ struct control {
     _Atomic int64_t writeback_bytes;  // bytes whose writeback sync_file_range has started
     _Atomic int64_t consuming_waits;  // waits for writeback through the descriptor that writes, which consume its error
     _Atomic int64_t sendfile_error;   // errno of every sendfile, 0 for none
+    _Atomic int64_t looks_uncached;   // while not 0, no page of any file appears to be in the page cache
     char only[256];                 // if not empty, only files fail whose path below the root contains this
 };
 
@@ -99,6 +101,27 @@ ssize_t pread(int fd, void *target, size_t count, off_t position) {
     while (control->reads_hang && concerns(fd)) usleep(1000);
     if (concerns(fd) && control->read_error) return fail(control->read_error);
     return REAL(pread)(fd, target, count, position);
+}
+
+// Without cachestat, which glibc does not wrap, the broker asks mincore.
+long syscall(long number, ...) {
+    enum { CACHESTAT = 451 };
+    if (number == CACHESTAT && control && control->looks_uncached) return fail(ENOSYS);
+    static long (*_Atomic real)(long, ...);
+    if (!real) real = REAL(syscall);
+    long arguments[6];
+    va_list list;
+    va_start(list, number);
+    for (int i = 0; i < 6; i++) arguments[i] = va_arg(list, long);
+    va_end(list);
+    return real(number, arguments[0], arguments[1], arguments[2], arguments[3], arguments[4], arguments[5]);
+}
+
+int mincore(void *start, size_t length, unsigned char *residency) {
+    int result = REAL(mincore)(start, length, residency);
+    size_t page = (size_t)sysconf(_SC_PAGESIZE);
+    if (result == 0 && control->looks_uncached) memset(residency, 0, (length + page - 1) / page);
+    return result;
 }
 
 ssize_t sendfile(int socket, int fd, off_t *position, size_t count) {
