@@ -10,12 +10,13 @@ import Testing
         let threads = ManualPool()
         let pool = LimitedPool(threads, limit: 2)
         let finished = Inbox<Int>()
-        for round in 1...2 {
+        for round in 0..<2 {
             for number in 0..<5 { pool.run { finished.put(number) } }
             #expect(threads.count == 2)
             threads.runAll()
             // The first worker takes all waiting tasks before the second starts.
-            #expect(finished.values.count == 5 * round && finished.values.suffix(5) == [0, 2, 3, 4, 1])
+            let order = Array(finished.values.dropFirst(5 * round))
+            #expect(order == [0, 2, 3, 4, 1])
         }
     }
 
@@ -33,9 +34,10 @@ import Testing
             let release = Inbox<Void>()
             defer { release.put(()) }
             for _ in 0..<70 { environment.pool(for: saturated).run { release.wait(seconds: 3600) { !$0.isEmpty } } }
-            for other in [nil] + Workload.allCases.filter({ $0 != saturated }) {
+            let others = Workload.allCases.filter { $0 != saturated }.map { environment.pool(for: $0) }
+            for pool in others + [environment.pool] {
                 let finished = Inbox<Bool>()
-                environment.pool(for: other).run { finished.put(true) }
+                pool.run { finished.put(true) }
                 #expect(finished.first() == true)
             }
         }
