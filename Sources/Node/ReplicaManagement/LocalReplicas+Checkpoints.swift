@@ -14,12 +14,7 @@ extension LocalReplicas {
     /// Writes the checkpoints, except the cleaner's, of all online log directories. While a wall clock jump is being
     /// ignored, the time without the jump is saved too. Does nothing once the logs are closed.
     package func writeCheckpoints() throws(StorageError) {
-        guard state.withLock({ !$0.isClosed }) else { return }
-        let trustedTime = maintenance.timeIfJumpSuspected()
-        try forEachOnlineDirectory { directory throws(StorageError) in
-            try self.recovery.saveUnverified(in: directory)
-            try directory.write(trustedTime: trustedTime) { self.checkpoints(of: directory) }
-        }
+        try forEachOnlineDirectory { directory throws(StorageError) in try self.writeCheckpoints(of: directory) }
     }
 
     /// Writes the checkpoints of the directory that has the metadata log.
@@ -56,6 +51,25 @@ extension LocalReplicas {
         }
     }
 
+    /// Runs one round of `checkpointer` on the directory's replicas, and returns its next state.
+    func advanceRecoveryPoints(
+        of directory: LogDirectory, with checkpointer: RecoveryCheckpointer
+    ) -> RecoveryCheckpointer {
+        var checkpointer = checkpointer
+        let logs = state.withLock { $0.replicas }.values.lazy.filter { $0.directory === directory }
+            .map { $0.partition.log }
+        do throws(StorageError) {
+            try checkpointer.runRound(logs) { () throws(StorageError) in try writeCheckpoints(of: directory) }
+        } catch {
+            // A full disk is reported elsewhere.
+            guard !error.isOutOfResources else { return checkpointer }
+            logger.warning(
+                "log", message: "cannot advance recovery points; startup after a crash will take longer",
+                fields: [("folder", directory.path), ("reason", "\(error)")])
+        }
+        return checkpointer
+    }
+
     private func writeScheduledCheckpoints() {
         isCheckpointScheduled.store(false, ordering: .relaxed)
         tryWritingCheckpoints()
@@ -65,7 +79,11 @@ extension LocalReplicas {
     @discardableResult
     func tryWritingCheckpoints(of directory: LogDirectory? = nil) -> Bool {
         do throws(StorageError) {
-            if let directory { try writeCheckpoints(of: directory) } else { try writeCheckpoints() }
+            if let directory {
+                try writeCheckpoints(of: directory, summary: checkpointSummary(of: directory))
+            } else {
+                try writeCheckpoints()
+            }
             return true
         } catch {
             logger.error(
@@ -76,10 +94,14 @@ extension LocalReplicas {
     }
 
     /// Writes the checkpoints of one log directory.
-    func writeCheckpoints(of directory: LogDirectory) throws(StorageError) {
+    func writeCheckpoints(of directory: LogDirectory, summary: Int? = nil) throws(StorageError) {
         guard state.withLock({ !$0.isClosed }) else { return }
         try recovery.saveUnverified(in: directory)
-        try directory.write(trustedTime: maintenance.timeIfJumpSuspected()) { checkpoints(of: directory) }
+        let hasMetadataLog = metadataLog.directory == directory.directory(of: metadataLog.partition)
+        try directory.write(
+            trustedTime: maintenance.timeIfJumpSuspected(), at: environment.clock.wallClock, summary: summary,
+            metadataLog: hasMetadataLog ? metadataLog : nil
+        ) { checkpoints(of: directory) }
     }
 
     /// Writes each directory's cleaner checkpoint: the offset up to which each log has been compacted.
@@ -119,6 +141,25 @@ extension LocalReplicas {
         return directoryIds[index]
     }
 
+    /// A hash of the inputs of `checkpoints(of:)` that is computed without allocating. Nil during a move.
+    private func checkpointSummary(of directory: LogDirectory) -> Int? {
+        let (replicas, unopened, isMoving) = state.withLock {
+            ($0.replicas, $0.unopenedLogs(in: directory), !$0.futures.byPartition.isEmpty)
+        }
+        guard !isMoving else { return nil }
+        var summary = 0
+        for entry in replicas.values where entry.directory === directory {
+            var hasher = Hasher()
+            hasher.combine(entry.partition.key)
+            hasher.combine(entry.partition.highWatermark)
+            hasher.combine(entry.partition.log.recoveryPoint)
+            hasher.combine(entry.partition.log.checkpointedStartOffset)
+            summary &+= hasher.finalize()
+        }
+        for log in unopened { summary &+= TopicIdPartition(log.topicId, partition: log.id.partition).hashValue }
+        return summary
+    }
+
     private func checkpoints(of directory: LogDirectory) -> LogDirectory.Checkpoints {
         let (replicas, unopened, futures) = state.withLock {
             ($0.replicas, $0.unopenedLogs(in: directory), $0.futures.byPartition)
@@ -126,19 +167,14 @@ extension LocalReplicas {
         var checkpoints = LogDirectory.Checkpoints()
         checkpoints.recoveryPoints.reserveCapacity(replicas.count / directories.count + 1)
         checkpoints.highWatermarks.reserveCapacity(replicas.count / directories.count)
-        if metadataLog.directory == directory.directory(of: metadataLog.partition) {
-            checkpoints.recoveryPoints[metadataLog.partition] = metadataLog.recoveryPoint
-        }
         for (id, entry) in replicas where entry.directory === directory {
             let log = entry.partition.log
             // Read the log start offset before the high watermark. In the opposite order it could exceed the high
             // watermark, which recovery treats as corruption.
-            let view = log.view
+            checkpoints.startOffsets[id] = log.checkpointedStartOffset
             checkpoints.topicIds[id.topic] = entry.partition.topicId
             checkpoints.recoveryPoints[id] = log.recoveryPoint
             checkpoints.highWatermarks[id] = entry.partition.highWatermark
-            // Kafka omits a start that equals the first segment's base offset, but it reveals the loss of that segment.
-            if view.end > .zero || log.configuration.remoteId != nil { checkpoints.startOffsets[id] = view.startOffset }
         }
         // A future replica never shares a directory with its source replica, so these entries cannot collide.
         for (id, future) in futures where future.logDirectory === directory {

@@ -249,6 +249,9 @@ extension ReplicaService {
         // Run the first check early, in case the node restarts more often than the interval.
         scheduleRetention(
             after: min(interval, .milliseconds(configuration[BrokerKeys.logInitialTaskDelayMs])), every: interval)
+        for directory in local.directories {
+            scheduleRecoveryCheckpoints(RecoveryCheckpointer(directory), of: directory)
+        }
         let reclaimer = QueueReclaimer(service: self)
         node.every(.seconds(1)) {
             let replicas = self.local
@@ -269,6 +272,18 @@ extension ReplicaService {
         node.every(.seconds(60)) {
             let handles = self.local.handles
             if handles.count > 0 { self.node.environment.pool(for: .maintenance).run { handles.closeUnused() } }
+        }
+    }
+
+    /// Schedules the next round of `checkpointer`. Rounds never overlap, so a hung disk blocks only one pool thread.
+    private func scheduleRecoveryCheckpoints(_ checkpointer: RecoveryCheckpointer, of directory: LogDirectory) {
+        let loop = node.controllerLoop
+        _ = loop.schedule(at: loop.now + RecoveryCheckpointer.interval) {
+            guard !self.node.isStopping, !directory.health.isOffline else { return }
+            self.node.environment.pool(for: .maintenance).run {
+                let next = self.local.advanceRecoveryPoints(of: directory, with: checkpointer)
+                loop.post { self.scheduleRecoveryCheckpoints(next, of: directory) }
+            }
         }
     }
 

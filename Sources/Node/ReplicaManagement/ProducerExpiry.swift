@@ -15,7 +15,7 @@ extension ReplicaService {
         _ = loop.schedule(at: loop.now + interval) {
             guard !self.node.isStopping else { return }
             let limit = Duration.milliseconds(self.setting(BrokerKeys.producerIdExpirationMs))
-            self.node.environment.pool.run {
+            self.node.environment.pool(for: .maintenance).run {
                 let now = self.local.maintenance.time()
                 for replica in self.local.allReplicas() { replica.partition.log.expireProducers(at: now, after: limit) }
                 loop.post { self.scheduleProducerExpiry(every: interval) }

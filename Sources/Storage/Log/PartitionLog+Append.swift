@@ -139,6 +139,7 @@ extension PartitionLog {
                     plan.skip(Outcome(decision: decision, baseOffset: .none))
                 }
             }
+            writer.replacedProducers = plan.replacedProducers
             return plan
         }
     }
@@ -158,6 +159,7 @@ extension PartitionLog {
                 plan.add(batch, configuration: configuration, producers: &writer.producers)
                 writer.permits.remove(for: batch, origin: .trusted)
             }
+            writer.replacedProducers = plan.replacedProducers
             return plan
         }
     }
@@ -214,12 +216,13 @@ extension PartitionLog {
                 publishSegment(next, after: plan.entries[..<index])
                 current = next
             }
-            current.addEntries(placement)
+            if current.addEntries(placement) { current.writeEntriesIfPossible() }
             if let aborted = plan.aborted[index] { current.addAborted(aborted) }
         }
         writer.withLock { writer in
             if plan.touchesTransactions { storeFirstUnstable(of: writer.producers) }
             writer.tail = plan.newTail
+            writer.replacedProducers = []
         }
         readers.withLock { readers in
             precondition(plan.newTail.endOffset >= readers.published.end, "only truncation lowers the log end offset")
@@ -237,8 +240,7 @@ extension PartitionLog {
         durability.withLock { $0.recordAppend(byteCount, at: plan.now, isFirstUnsynced: isFirstUnsynced) }
     }
 
-    /// Seals a rolled segment. If its indexes cannot be written, they stay in memory, and the next startup rebuilds the
-    /// files.
+    /// Seals a rolled segment. If its indexes cannot be written, the next startup rebuilds them.
     private func seal(_ segment: Segment, tail: LogTail) {
         precondition(segment.base == tail.segmentBase, "the segment being sealed must match the log tail")
         segment.setSealedSize(tail.segmentSize)
@@ -246,7 +248,7 @@ extension PartitionLog {
             try segment.writeIndexes(endingWith: tail.nextTimeEntry())
             segment.seal()
         } catch {
-            segment.keepIndexesInMemory()
+            segment.abandonIndexFiles()
         }
     }
 

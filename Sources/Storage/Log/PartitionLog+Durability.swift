@@ -115,7 +115,9 @@ extension PartitionLog {
         let point = recoveryPoint
         // Skip segments that were deleted since the sync began; their paths no longer exist.
         let first = self.view.segments[0].base
-        for (index, segment) in view.segments.enumerated() where segment.base >= first {
+        let start = PartitionLog.segmentIndex(holding: point + -1, in: view)
+        for index in start..<view.segments.count where view.segments[index].base >= first {
+            let segment = view.segments[index]
             let next = index + 1 < view.segments.count ? view.segments[index + 1].base : view.end
             // A segment that ends at the recovery point may have been synced while it was active, without indexes.
             guard next >= point, next <= target.end else { continue }
@@ -146,7 +148,13 @@ extension PartitionLog {
     /// still syncs the records before throwing, so the only cost is a slower startup.
     package func close() throws(StorageError) {
         let error = try syncingRecordsOnFullDisk { () throws(StorageError) in
+            let hasFiles = durability.withLock { $0.closedAt } == endOffset
             try prepareForClose(fileSystem)
+            // Startup trusts the active segment's indexes after a clean shutdown, even if a power failure follows it.
+            if !hasFiles {
+                try view.active.syncIndexes()
+                durability.withLock { $0.directorySyncedAt = nil }
+            }
             try sync()
         }
         if let error { throw error }

@@ -23,6 +23,7 @@ extension PartitionLog {
         let createdPaths = plan.segments.map { $0.path(.log) }
         let isWritten = writer.withLock { writer in
             writer.producers.rollBack(to: plan.firstOffset, replaced: plan.replacedProducers)
+            writer.replacedProducers = []
             // During an incomplete truncation, `write` rejects every plan, so nothing was written. This plan's
             // positions predate the truncation.
             guard writer.truncation.isComplete else { return false }

@@ -67,6 +67,7 @@ extension PartitionLog {
     }
 
     private func removeAllFiles() throws(StorageError) {
+        try RecoveryCheckpoint.remove(in: directory, fileSystem: fileSystem)
         for entry in try fileSystem.storage.entries(directory).reversed() where SegmentFiles.parse(entry.name) != nil {
             try fileSystem.storage.remove(directory + "/" + entry.name)
         }

@@ -41,7 +41,8 @@ extension PartitionLog {
             let next = index + 1 < view.segments.count ? view.segments[index + 1].base : view.end
             guard next > point else { continue }
             let file = try segment.file()
-            var scanner = SegmentScanner(file, offset: segment.base, fileSize: view.size(of: index))
+            var scanner = SegmentScanner(
+                file, from: segment.preexistingSize, offset: segment.base, fileSize: view.size(of: index))
             var rewriter = UnsyncedRewriter(file, recoveryPoint: point)
             while let batch = try scanner.next() { try rewriter.add(batch, endingAt: scanner.position) }
             if let cause = scanner.cause {

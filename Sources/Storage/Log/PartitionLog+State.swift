@@ -21,6 +21,8 @@ extension PartitionLog {
         var producers: ProducerStates
         /// Nil until the log is registered with `ProducerMemory`.
         var producerCharge: ProducerCharge?
+        /// The state at `tail` of the producers that the current plan has changed.
+        var replacedProducers: [(id: Int64, state: ProducerStates.Producer?)] = []
         var permits = TransactionPermits()
         /// Producer state at segment base offsets, which the next sync writes to `.snapshot` files.
         var pendingSnapshots: [(offset: Offset, producers: ProducerStates)] = []
@@ -49,6 +51,8 @@ extension PartitionLog {
         /// Only `move` changes it.
         var location: Location
         var remote: (any RemoteRecords)?
+        /// Caches a range of sealed segments without abort markers, which is valid for one truncation count.
+        var withoutAborts = (offsets: Offset.zero..<Offset.zero, truncationCount: 0)
 
         /// Records the leader epochs of `entries`, which are published or about to be.
         mutating func recordEpochs(of entries: ArraySlice<Entry>) {
@@ -68,7 +72,11 @@ extension PartitionLog {
     /// A consistent snapshot of the log's segments and offsets, used for the duration of one read.
     package struct ReadView: Sendable {
         /// Never empty; sorted by base offset.
-        package var segments: [Segment]
+        package var segments: [Segment] {
+            didSet { sealedSize = nil }
+        }
+        /// Caches the total size of all segments but the last.
+        var sealedSize: Int?
         /// The log end offset; `active.base <= end`. Only a truncation or reset lowers it.
         package var end: Offset
         /// Published bytes of the last segment.

@@ -66,10 +66,7 @@ extension PartitionLog {
         guard read.count > 0 else { return [] }
         let hasAny = try withSegments(mayWait: mayWait) { view throws(StorageError) -> Bool in
             if view.isRemoteOnly(read.offset) { return true }
-            for segment in view.segments[PartitionLog.segmentIndex(holding: read.offset, in: view)...] {
-                if try !segment.abortedTransactions(mayWait: mayWait).isEmpty { return true }
-            }
-            return false
+            return try firstSegmentWithAborts(from: read.offset, in: view, mayWait: mayWait) != nil
         }
         guard hasAny else { return [] }
         return try abortedTransactions(in: read.offset..<read.deliveredEnd(mayWait: mayWait), mayWait: mayWait)
@@ -82,7 +79,9 @@ extension PartitionLog {
     ) throws(StorageError) -> [AbortedTransaction] {
         try withSegments(mayWait: mayWait) { view throws(StorageError) in
             guard view.isRemoteOnly(offsets.lowerBound) else {
-                return try PartitionLog.abortedTransactions(in: offsets, of: view, mayWait: mayWait)
+                guard let first = try firstSegmentWithAborts(from: offsets.lowerBound, in: view, mayWait: mayWait)
+                else { return [] }
+                return try PartitionLog.abortedTransactions(in: offsets, of: view, from: first, mayWait: mayWait)
             }
             let (found, next) = try remoteAbortedTransactions(offsets, view: view)
             guard next < offsets.upperBound else { return found }
@@ -92,13 +91,13 @@ extension PartitionLog {
     }
 
     static func abortedTransactions(
-        in offsets: Range<Offset>, of view: ReadView, mayWait: Bool
+        in offsets: Range<Offset>, of view: ReadView, from first: Int? = nil, mayWait: Bool
     ) throws(StorageError) -> [AbortedTransaction] {
         var found: [AbortedTransaction] = []
-        for segment in view.segments[PartitionLog.segmentIndex(holding: offsets.lowerBound, in: view)...] {
+        for segment in view.segments[(first ?? PartitionLog.segmentIndex(holding: offsets.lowerBound, in: view))...] {
             let entries = try segment.abortedTransactions(mayWait: mayWait)
-            let first = entries.partitionPoint { $0.lastOffset >= offsets.lowerBound }
-            for entry in entries[first...] {
+            let start = entries.partitionPoint { $0.lastOffset >= offsets.lowerBound }
+            for entry in entries[start...] {
                 if entry.firstOffset < offsets.upperBound { found.append(entry) }
                 if entry.lastStableOffset >= offsets.upperBound { return found }
             }

@@ -17,16 +17,25 @@ extension PartitionLog {
     /// The offsets will be reused, so the caller must write the recovery point and cleaner checkpoints before the next
     /// append. If the call fails and `needsTruncationRetry` is true, it must be retried.
     ///
+    /// `saveRecoveryPoint` is called before any file changes if synced records are removed. Without it, a crash during
+    /// the truncation can leave a log that ends below its checkpointed recovery point, which startup reports as a loss.
+    ///
     /// The log is never truncated below its first local segment; that takes `truncateFully`.
-    package func truncate(to offset: Offset) throws(StorageError) -> Offset {
+    package func truncate(
+        to offset: Offset, saveRecoveryPoint: () throws(StorageError) -> Void = { () throws(StorageError) in }
+    ) throws(StorageError) -> Offset {
         guard offset < endOffset || needsTruncationRetry else { return endOffset }
         try withMaintenanceLock { () throws(StorageError) in
             try truncateFailedWriteFiles()
             let point = try truncationPoint(at: max(offset, view.segments[0].base))
             let active = try view.segments[point.segment].file()
+            // Reads and retries need the indexes until the log is reloaded.
+            if !needsTruncationRetry { try view.segments[point.segment].pinIndexes() }
+            let removesSynced = recoveryPoint > point.end || needsTruncationRetry
             for segment in view.segments[point.segment...] { segment.invalidatePaths() }
             try truncating { () throws(StorageError) in
                 lowerEnd(to: point)
+                if removesSynced { try saveRecoveryPoint() }
                 try removeFiles(after: point, file: active)
                 adoptState(try reload(from: min(startOffset, point.end)))
             }
@@ -76,9 +85,11 @@ extension PartitionLog {
     }
 
     /// Removes the segments after `point`, the indexes of the segment that is truncated, and producer snapshots above
-    /// the end. Truncates the segment last: an interruption leaves a longer log, never a gap.
+    /// the end, and the recovery checkpoint. Truncates the segment last: an interruption leaves a longer log, never a
+    /// gap.
     private func removeFiles(after point: TruncationPoint, file: any File) throws(StorageError) {
         let active = view.active
+        try RecoveryCheckpoint.remove(in: directory, fileSystem: fileSystem)
         for entry in try fileSystem.storage.entries(directory).reversed() {
             guard let file = SegmentFiles.parse(entry.name) else { continue }
             let isObsolete =

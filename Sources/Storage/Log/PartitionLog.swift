@@ -28,7 +28,8 @@
 // - A truncation that fails midway blocks writes until it is retried successfully (`needsTruncationRetry`).
 // - A failed fsync, or an I/O error in a write, takes the whole log directory offline (`DirectoryFileSystem`).
 // - Data from earlier runs is verified on first read. Reads stop before damaged bytes and fail if they start in them.
-// - After a crash, `LogLoader` scans from the recovery point, rewrites the batches and truncates a torn write.
+// - After a crash, `LogLoader` scans from the `RecoveryCheckpoint`, rewrites unsynced batches and truncates a torn
+//   write.
 //
 // Invariant: every byte below the published end belongs to a complete, validated batch.
 
@@ -93,12 +94,24 @@ package final class PartitionLog: Sendable {
     package var endOffset: Offset { readers.withLock { $0.published.end } }
     package var startOffset: Offset { readers.withLock { $0.published.startOffset } }
 
+    /// The log's entry in the start offset checkpoint. Kafka omits a start that equals the first segment's base offset,
+    /// but it reveals the loss of that segment.
+    package var checkpointedStartOffset: Offset? {
+        readers.withLock {
+            $0.published.end > .zero || $0.configuration.remoteId != nil ? $0.published.startOffset : nil
+        }
+    }
+
     package var localStartOffset: Offset { readers.withLock { $0.published.localStartOffset } }
 
     /// The total size of the .log files, in bytes.
     package var size: Int {
-        let view = view
-        return view.segments.dropLast().reduce(view.activeSize) { $0 + $1.sealedSize }
+        readers.withLock { readers in
+            let sealed =
+                readers.published.sealedSize ?? readers.published.segments.dropLast().reduce(0) { $0 + $1.sealedSize }
+            readers.published.sealedSize = sealed
+            return sealed + readers.published.activeSize
+        }
     }
 
     /// The active segment's maximum timestamp, with the last offset of the batch that has it. Returns nil if no record

@@ -162,8 +162,8 @@ extension Partition {
     // MARK: Truncation
 
     /// Truncates the log on `pool` to the offset that `target` computes, where it diverges from the leader's.
-    /// `checkpoint` is called afterward, before any append, to write the log directory's checkpoints. `completion` runs
-    /// on `loop`, once per attempt if the truncation is retried.
+    /// `checkpoint` writes the log directory's checkpoints. It is called before synced records are removed, and before
+    /// the next append. `completion` runs on `loop`, once per attempt if the truncation is retried.
     package func truncate(
         to target: @escaping @Sendable (PartitionLog) -> Offset, in epoch: LeaderEpoch, pool: any Pool,
         on loop: any EventLoop, checkpoint: @escaping @Sendable () throws(StorageError) -> Void,
@@ -176,7 +176,7 @@ extension Partition {
             if end < log.view.segments[0].base {
                 try log.truncateReplicaFully(startingAt: end)
             } else {
-                _ = try log.truncate(to: end)
+                _ = try log.truncate(to: end, saveRecoveryPoint: checkpoint)
             }
             // The leader may not know epochs without records.
             log.removeEmptyEpochs()

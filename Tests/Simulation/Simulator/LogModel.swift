@@ -71,10 +71,14 @@ private final class LogHistory {
     private var former: [(log: PartitionLog, cleaning: CompactionRun?)] = []
     /// A separate random stream for operations on deleted logs.
     private var deletionRandom: SeededRandom
+    /// A separate random stream for recovery checkpoints, whose steps interleave with all others.
+    private var checkpointRandom: SeededRandom
+    private var prepared: (log: PartitionLog, checkpoint: PartitionLog.PreparedRecoveryCheckpoint, isSynced: Bool)?
 
     init(_ simulator: Simulator) {
         self.simulator = simulator
         deletionRandom = SeededRandom(seed: simulator.seed ^ 0x6768_6f73)
+        checkpointRandom = SeededRandom(seed: simulator.seed ^ 0x7265_636f)
         disk = VirtualDisk(simulator)
         isCompacted = simulator.chance(50)
         configuration.segmentBytes = simulator.number(in: 200...2000)
@@ -110,6 +114,30 @@ private final class LogHistory {
         }
         if Int.random(in: 0..<100, using: &deletionRandom) < 4 { try recreateTopic() }
         useDeletedLog()
+        try advanceRecoveryCheckpoint()
+    }
+
+    /// Runs some steps of a recovery checkpoint. Half of the seeds have none, so that much data stays unsynced.
+    private func advanceRecoveryCheckpoint() throws(StorageError) {
+        while simulator.seed % 2 == 1, Int.random(in: 0..<100, using: &checkpointRandom) < 50 {
+            guard let (log, pending, isSynced) = prepared, log === current else {
+                prepared = try current.prepareRecoveryCheckpoint().map { (current, $0, false) }
+                continue
+            }
+            prepared = nil
+            if isSynced {
+                checkpoint()
+                try log.commit(pending)
+                simulator.addTrace("recovery checkpoint")
+                continue
+            }
+            do throws(StorageError) {
+                try log.syncFiles(of: pending)
+                prepared = (log, pending, true)
+            } catch {
+                if error != .closed { throw error }
+            }
+        }
     }
 
     private var current: PartitionLog {
@@ -151,6 +179,7 @@ private final class LogHistory {
         var plan = current.plan(batches, epoch: LeaderEpoch(epoch), at: Instant(nanoseconds: 0))
         if plan.hasSkippedBatches { recordViolation("refused a batch") }
         try current.write(&plan)
+        try advanceRecoveryCheckpoint()
         if simulator.chance(10) { return try rollBack(plan) }
         current.publish(plan)
         current.dropStableTransactions(below: current.endOffset)

@@ -38,6 +38,7 @@ KINDS = [(kind, re.compile(pattern)) for kind, pattern in [
     ("log", r"\d{20}-\d{10}\.checkpoint"),
     ("epochs", r"leader-epoch-checkpoint"),
     ("offsets", r"(recovery-point-offset|replication-offset|log-start-offset|cleaner-offset)-checkpoint"),
+    ("recovery", r"recovery-checkpoint"),
     ("inventory", r"log-inventory"),
     ("partition", r"partition\.metadata"),
     ("properties", r"meta\.properties"),
@@ -313,6 +314,23 @@ def read_snapshot(data):
     return producers
 
 
+def read_recovery_checkpoint(data):
+    """Returns the next offset and its position."""
+    file = Bytes(data)
+    version, checksum = file.fields(">hI")
+    require(version == 0, "version")
+    require(crc32c(data[6:]) == checksum, "checksum")
+    _, offset, _, _, _, position, *_ = file.fields(">qqqqqIII61sIIII")
+    for entry in (">hqqqq", ">qqq"):
+        for _ in range(*file.fields(">I")):
+            file.fields(entry)
+    for _ in range(*file.fields(">I")):
+        for _ in range(file.fields(">qhiqqI")[-1]):
+            file.fields(">iiqiq")
+    require(file.is_empty(), "bytes behind the producers")
+    return offset, position
+
+
 # Text files.
 
 def _checkpoint_lines(data):
@@ -380,5 +398,5 @@ def read(name, data):
         return {"index": read_index, "timeindex": read_time_index}[kind](data, base_of(name))
     return {"log": read_log, "txnindex": read_transaction_index, "snapshot": read_snapshot, "epochs": read_epochs,
             "offsets": read_offsets, "inventory": read_inventory, "partition": read_partition, "properties": read_properties,
-            "committed": read_committed_offset, "marker": bytes,
+            "committed": read_committed_offset, "recovery": read_recovery_checkpoint, "marker": bytes,
             "json": json.loads, "uptime": read_boot_id, "unfinished": bytes}[kind](data)

@@ -54,10 +54,23 @@ package final class LogDirectory: Sendable {
     private let cacheId: PageCacheId?
     /// The content of the lock file, which `probe` writes again.
     private let lockContent: Mutex<ByteSlice>
-    /// Held while checkpoints are written. The value tracks whether the `believed-time` file exists.
-    let checkpointLock: Mutex<Bool>
-    /// The content of the recovery point checkpoint; nil until this process has written it, and after a failed write.
-    private let durableRecoveryPoints = Mutex<(offsets: [TopicPartition: Offset], topicIds: [String: Uuid])?>(nil)
+    /// Held while checkpoints are written.
+    let checkpointLock: Mutex<WrittenCheckpoints>
+
+    struct WrittenCheckpoints: Sendable {
+        var hasTrustedTimeFile: Bool
+        var recoveryPoints = CachedCheckpoint(name: LogDirectory.recoveryPoints)
+        var highWatermarks = CachedCheckpoint(name: LogDirectory.highWatermarks)
+        var startOffsets = CachedCheckpoint(name: LogDirectory.startOffsets)
+        /// The content of `recoveryPoints`.
+        var recoveryPointOffsets: OffsetCheckpoint?
+        /// The `summary` with which the offsets were last collected.
+        var summary: Int?
+        var refreshedAt = Timestamp(milliseconds: 0)
+    }
+
+    /// Unchanged recovery points are rewritten this often, because their modification time becomes `lastAlive`.
+    private static let refreshIntervalMs: Int64 = 600_000
 
     /// Creates the directory if necessary and locks it. Throws `.file` with kind `.locked` if another process holds the
     /// lock.
@@ -77,7 +90,7 @@ package final class LogDirectory: Sendable {
         let written = try fileSystem.storage.attributes(path + "/" + LogDirectory.recoveryPoints)
             .map { Timestamp(milliseconds: $0.modified) }
         let trusted = try CheckpointFile.content(path + "/" + LogDirectory.trustedTimeName, fileSystem: fileSystem)
-        checkpointLock = Mutex(trusted != nil)
+        checkpointLock = Mutex(WrittenCheckpoints(hasTrustedTimeFile: trusted != nil))
         let time = trusted.flatMap { Int64($0.string) }.map { Timestamp(milliseconds: $0) }
         lastAlive = written.map { min($0, time ?? $0) }
         let recorded = try CheckpointFile.content(path + "/" + LogDirectory.lockName, fileSystem: fileSystem) ?? .empty
@@ -337,41 +350,56 @@ package final class LogDirectory: Sendable {
         unreadable.append(UnreadableCheckpoint(name: name, reason: reason))
     }
 
-    /// Writes the checkpoints that `collect` returns. `collect` runs under the lock, so older state cannot overwrite
-    /// newer state.
+    /// Writes the checkpoints that `collect` returns, skipping unchanged files. `collect` runs under the lock, so older
+    /// state cannot overwrite newer state. It is not called if `summary`, a hash of its inputs, is unchanged.
     ///
     /// `trusted` is the `RetentionClock` time while a wall clock jump is suspected. It is persisted because startup
     /// otherwise uses the checkpoint's modification time as the time the node last ran.
-    package func write(trustedTime trusted: Timestamp? = nil, collect: () -> Checkpoints) throws(StorageError) {
-        try checkpointLock.withLock { hasTrustedTimeFile throws(StorageError) in
-            if let trusted, !hasTrustedTimeFile {
+    ///
+    /// `metadataLog` gets a recovery point too. It is separate because no-op records advance it even on an idle node.
+    package func write(
+        trustedTime trusted: Timestamp? = nil, at now: Timestamp = Timestamp(milliseconds: 0), summary: Int? = nil,
+        metadataLog: PartitionLog? = nil, collect: () -> Checkpoints
+    ) throws(StorageError) {
+        try checkpointLock.withLock { written throws(StorageError) in
+            // Callers take a return as proof that the directory holds their state, even if nothing is written.
+            guard !health.isOffline else { throw .file(FileError(.offline, operation: "write", path: path)) }
+            if let trusted, !written.hasTrustedTimeFile {
                 let text = ByteSlice(Array("\(trusted.milliseconds)".utf8))
                 try CheckpointFile.replace(LogDirectory.trustedTimeName, in: path, with: text, fileSystem: fileSystem)
-                hasTrustedTimeFile = true
+                written.hasTrustedTimeFile = true
             }
-            let checkpoints = collect()
-            durableRecoveryPoints.withLock { $0 = nil }
-            for (name, offsets) in [
-                (LogDirectory.recoveryPoints, checkpoints.recoveryPoints),
-                (LogDirectory.highWatermarks, checkpoints.highWatermarks),
-                (LogDirectory.startOffsets, checkpoints.startOffsets),
-            ] {
-                try OffsetCheckpoint(offsets, topicIds: checkpoints.topicIds).write(
-                    to: name, in: path, fileSystem: fileSystem)
+            let isJumpOver = trusted == nil && written.hasTrustedTimeFile
+            if isJumpOver || abs(now.milliseconds - written.refreshedAt.milliseconds) >= LogDirectory.refreshIntervalMs
+            {
+                written.recoveryPoints.invalidate()
+                written.refreshedAt = now
+                written.summary = nil
             }
-            durableRecoveryPoints.withLock { $0 = (checkpoints.recoveryPoints, checkpoints.topicIds) }
-            if trusted == nil, hasTrustedTimeFile {
+            if summary == nil || summary != written.summary {
+                let found = collect()
+                let recoveryPoints = OffsetCheckpoint(found.recoveryPoints, topicIds: found.topicIds)
+                written.recoveryPoints.update(recoveryPoints)
+                written.recoveryPointOffsets = recoveryPoints
+                written.highWatermarks.update(OffsetCheckpoint(found.highWatermarks, topicIds: found.topicIds))
+                written.startOffsets.update(OffsetCheckpoint(found.startOffsets, topicIds: found.topicIds))
+                written.summary = summary
+            }
+            let extra = metadataLog.map { "\($0.partition.topic) \($0.partition.partition) \($0.recoveryPoint)\n" }
+            try written.recoveryPoints.write(extra: extra ?? "", in: path, fileSystem: fileSystem)
+            try written.highWatermarks.write(extra: "", in: path, fileSystem: fileSystem)
+            try written.startOffsets.write(extra: "", in: path, fileSystem: fileSystem)
+            if isJumpOver {
                 try fileSystem.storage.remove(path + "/" + LogDirectory.trustedTimeName)
-                hasTrustedTimeFile = false
+                written.hasTrustedTimeFile = false
             }
         }
     }
 
     /// Whether the checkpointed recovery point of a log is known to be at least `offset`. Waits for a running write.
     package func hasCheckpointed(_ offset: Offset, of partition: TopicPartition, topicId: Uuid) -> Bool {
-        guard let durable = checkpointLock.withLock({ _ in durableRecoveryPoints.withLock { $0 } }) else {
-            return false
-        }
+        let durable = checkpointLock.withLock { $0.recoveryPoints.isWritten ? $0.recoveryPointOffsets : nil }
+        guard let durable else { return false }
         return durable.topicIds[partition.topic] == topicId && durable.offsets[partition] ?? .none >= offset
     }
 

@@ -79,10 +79,15 @@ package struct OffsetCheckpoint: Hashable, Sendable {
         return (String(Substring(bytes[..<colon])), id)
     }
 
-    /// Replaces the checkpoint `name` in `directory`. The entries are sorted.
-    package func write(to name: String, in directory: String, fileSystem: any FileSystem) throws(StorageError) {
+    /// The entries, sorted.
+    var lines: [String] {
         let entries = offsets.sorted { $0.key < $1.key }.map { "\($0.key.topic) \($0.key.partition) \($0.value)" }
         let ids = topicIds.sorted { $0.key < $1.key }.map { "\($0.key)\(OffsetCheckpoint.separator)\($0.value) 0 0" }
-        try CheckpointFile.write(entries + ids, to: name, in: directory, fileSystem: fileSystem)
+        return entries + ids
+    }
+
+    /// Replaces the checkpoint `name` in `directory`.
+    package func write(to name: String, in directory: String, fileSystem: any FileSystem) throws(StorageError) {
+        try CheckpointFile.write(lines, to: name, in: directory, fileSystem: fileSystem)
     }
 }

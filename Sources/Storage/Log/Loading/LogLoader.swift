@@ -4,6 +4,7 @@
 // crash, it scans every segment that reaches the recovery point (the offset below which the log was synced), verifies
 // checksums, rebuilds the indexes and truncates a torn write. The removed bytes are backed up unless the disk is full
 // (`DamageBackups`). It also writes the unsynced data again, because a sync of it may have failed (`UnsyncedRewriter`).
+// The first of those segments is scanned only from its `RecoveryCheckpoint`, if it has a valid one.
 //
 // Corruption is reported as an error and never truncated. A bad batch is corruption in these cases:
 //
@@ -147,7 +148,9 @@ package struct LogLoader {
             if let producers, !segments.isEmpty, !files.snapshots.contains(base) {
                 missingSnapshots.append((base, producers))
             }
-            let loaded = try loadSegment(base, next: next, isDurable: isTrusted, files: files)
+            let mayResume = firstScannedBase == base && !isClean
+            let checkpoint = mayResume ? try readRecoveryCheckpoint(from: base, in: files) : nil
+            let loaded = try loadSegment(base, next: next, isDurable: isTrusted, checkpoint: checkpoint, files: files)
             segments.append(loaded.segment)
             tail = loaded.tail
             opening?.openedSegment()
@@ -230,6 +233,7 @@ package struct LogLoader {
         /// records are in the bucket, the second that the log must be compared with the bucket before it leads.
         var hasRemoteRecords = false
         var needsBucketCheck = false
+        var hasRecoveryCheckpoint = false
     }
 
     /// Recovers any interrupted segment swaps, then lists the partition directory.
@@ -259,6 +263,7 @@ package struct LogLoader {
             }
             if entry.name == TieringMarkerFiles.localStartName { found.hasRemoteRecords = true }
             if entry.name == TieringMarkerFiles.bucketCheckName { found.needsBucketCheck = true }
+            if entry.name == RecoveryCheckpoint.fileName { found.hasRecoveryCheckpoint = true }
             guard let file = SegmentFiles.parse(entry.name) else { continue }
             kinds[file.base, default: []].insert(file.kind)
             if file.kind == .producerSnapshot { found.snapshots.append(file.base) }
@@ -324,7 +329,8 @@ package struct LogLoader {
     }
 
     private mutating func loadSegment(
-        _ base: Offset, next: Offset?, isDurable: Bool, files: PartitionFileListing
+        _ base: Offset, next: Offset?, isDurable: Bool, checkpoint: (state: RecoveryCheckpoint, fileSize: Int)?,
+        files: PartitionFileListing
     ) throws(StorageError) -> LoadedSegment {
         let path = directory + "/" + SegmentFiles.name(base, kind: .log)
         if isDurable, let next, files.indexed.contains(base) {
@@ -341,17 +347,74 @@ package struct LogLoader {
             }
         }
         let (file, size) = try fileSystem.storage.openWithSize(path, mode: .update)
+        var start = ScanStart(tail: LogTail(at: base))
+        if let checkpoint {
+            if files.indexed.contains(base), let resumed = try resume(from: checkpoint.state, file: file, size: size) {
+                start = resumed
+                start.checkpointed = (resumed.tail.segmentSize, checkpoint.fileSize)
+            } else {
+                try remove(RecoveryCheckpoint.fileName)
+            }
+        } else if isDurable {
+            // An empty segment cannot have valid index entries.
+            if files.indexed.contains(base), size > 0 {
+                start.offsets = try OffsetIndex(continuing: open(base, kind: .offsetIndex))
+                start.times = try TimeIndex(continuing: open(base, kind: .timeIndex))
+            }
+            if files.withTransactionIndex.contains(base) { start.aborted = try decodeAborted(base) }
+            try start.resumeAfterLastEntry(file: file, size: size)
+        }
+        return try scan(file, from: start, size: size, sealedBefore: next, isDurable: isDurable)
+    }
+
+    /// The state of a segment at the position where its scan begins.
+    private struct ScanStart {
+        var tail: LogTail
         var offsets = OffsetIndex()
         var times = TimeIndex()
-        // An empty segment cannot have valid index entries.
-        if isDurable, files.indexed.contains(base), size > 0 {
-            offsets = OffsetIndex(decoding: try index(base, kind: .offsetIndex))
-            times = TimeIndex(decoding: try index(base, kind: .timeIndex))
+        var aborted: [AbortedTransaction] = []
+        var checkpointed = (size: 0, fileSize: 0)
+
+        mutating func resumeAfterLastEntry(file: any File, size: Int) throws(StorageError) {
+            try tail.resume(after: &offsets, times: &times, file: file, fileSize: size)
         }
-        var aborted = isDurable && files.withTransactionIndex.contains(base) ? try decodeAborted(base) : []
-        return try scan(
-            file, base: base, size: size, sealedBefore: next, isDurable: isDurable, offsets: &offsets, times: &times,
-            aborted: &aborted)
+    }
+
+    /// Returns the recovery checkpoint if it belongs to the segment at `base`, the first one to be scanned. Removes a
+    /// checkpoint that is damaged or belongs to a later segment, which the scan may truncate.
+    private mutating func readRecoveryCheckpoint(
+        from base: Offset, in files: PartitionFileListing
+    ) throws(StorageError) -> (state: RecoveryCheckpoint, fileSize: Int)? {
+        guard files.hasRecoveryCheckpoint,
+            let bytes = try CheckpointFile.content(
+                directory + "/" + RecoveryCheckpoint.fileName, fileSystem: fileSystem)
+        else { return nil }
+        guard let checkpoint = try? RecoveryCheckpoint(decoding: bytes, limit: producerLimit), checkpoint.tail.segmentBase <= base else {
+            try remove(RecoveryCheckpoint.fileName)
+            return nil
+        }
+        return checkpoint.tail.segmentBase == base ? (checkpoint, bytes.count) : nil
+    }
+
+    /// Adopts the state of `checkpoint`, or returns nil if it does not match the segment.
+    private mutating func resume(
+        from checkpoint: RecoveryCheckpoint, file: any File, size: Int
+    ) throws(StorageError) -> ScanStart? {
+        let indexes = try checkpoint.indexes(
+            matching: file, size: size, in: directory, fileSystem: fileSystem, recoveryPoint: recoveryPoint)
+        guard let (offsets, times) = indexes else { return nil }
+        var tail = checkpoint.tail
+        tail.offsetEntryCount = offsets.count
+        tail.timeEntryCount = times.count
+        tail.lastTimeEntry = times.entries.last?.timestamp ?? .none
+        producers = checkpoint.producers
+        // Scanned epochs replace all later entries of the epoch checkpoint, including those of the skipped batches.
+        scannedEpochs = LeaderEpochs()
+        return ScanStart(tail: tail, offsets: offsets, times: times, aborted: checkpoint.aborted)
+    }
+
+    private func open(_ base: Offset, kind: SegmentFileKind) throws(StorageError) -> any File {
+        try fileSystem.storage.open(directory + "/" + SegmentFiles.name(base, kind: kind), mode: .read)
     }
 
     private func index(_ base: Offset, kind: SegmentFileKind) throws(StorageError) -> ByteSlice {
@@ -359,15 +422,22 @@ package struct LogLoader {
             ?? .empty
     }
 
-    /// Reads the batches from the last index entry onward, or all if there are no indexes. Extends the indexes,
-    /// truncates a torn write, and seals the segment if another one follows at `next`.
+    /// Reads the batches from `start` onward. Extends the indexes, truncates a torn write, and seals the segment if
+    /// another one follows at `next`.
     private mutating func scan(
-        _ file: any File, base: Offset, size: Int, sealedBefore next: Offset?, isDurable: Bool,
-        offsets: inout OffsetIndex, times: inout TimeIndex, aborted: inout [AbortedTransaction]
+        _ file: any File, from start: ScanStart, size: Int, sealedBefore next: Offset?, isDurable: Bool
     ) throws(StorageError) -> LoadedSegment {
-        var tail = LogTail(at: base)
-        try tail.resume(after: &offsets, times: &times, file: file, fileSize: size)
+        var tail = start.tail
+        let base = tail.segmentBase
         let preexistingSize = tail.segmentSize
+        let segment = Segment(
+            active: file, base: base, directory: directory, fileSystem: fileSystem,
+            capacity: max(configuration.segmentBytes, size), offsets: start.offsets, times: start.times,
+            aborted: start.aborted, preexistingSize: preexistingSize, handles: handles)
+        segment.state.withLock { $0.checkpointed = start.checkpointed }
+        // If this startup is interrupted, the next one would trust the partly written indexes of such a segment.
+        let needsMarker = isClean || (next.map { $0 < recoveryPoint } ?? false)
+        var marker: String?
         var scanner = SegmentScanner(file, from: preexistingSize, offset: tail.endOffset, fileSize: size)
         var rewriter = UnsyncedRewriter(file, recoveryPoint: recoveryPoint)
         while let batch = try scanner.next() {
@@ -379,12 +449,14 @@ package struct LogLoader {
                     reason: "offset \(batch.header.lastOffset) is too far from the segment's base offset")
             }
             let placement = tail.advance(batch.header, configuration: configuration, mayRoll: false)
-            if let entry = placement.offsetEntry { offsets.append(entry) }
-            if let entry = placement.timeEntry { times.append(entry) }
+            if segment.addEntries(placement) {
+                if needsMarker, marker == nil { marker = try createRebuildMarker(for: base) }
+                try ignoringFullDisk { () throws(StorageError) in try segment.writeEntries() }
+            }
             if batch.header.leaderEpoch > scannedEpochs.latest ?? .none {
                 scannedEpochs.begin(batch.header.leaderEpoch, at: batch.header.baseOffset)
             }
-            if !isDurable, let entry = producers?.record(batch, isReplay: true) { aborted.append(entry) }
+            if !isDurable, let entry = producers?.record(batch, isReplay: true) { segment.addAborted(entry) }
         }
         try rewriting { () throws(StorageError) in try rewriter.flush() }
         if let cause = scanner.cause {
@@ -396,12 +468,8 @@ package struct LogLoader {
         // come from compaction of this log or the leader's.
         let hasGap = next.map { $0 > tail.endOffset && tail.endOffset >= recoveryPoint } ?? false
         let isTorn = scanner.cause != nil || (hasGap && !isClean && unsynced == .uncertain)
-        let segment = Segment(
-            active: file, base: base, directory: directory, fileSystem: fileSystem,
-            capacity: max(configuration.segmentBytes, tail.segmentSize), offsets: offsets, times: times,
-            aborted: aborted, preexistingSize: preexistingSize, handles: handles)
         if let next, !isTorn {
-            let marker = isClean || next < recoveryPoint ? try createRebuildMarker(for: base) : nil
+            if needsMarker, marker == nil { marker = try createRebuildMarker(for: base) }
             try seal(segment, tail: tail)
             scannedSegments.append(segment)
             // The next startup trusts all files below the recovery point, including these rebuilt indexes, so sync them
@@ -409,8 +477,10 @@ package struct LogLoader {
             let isTrusted = isClean || next <= recoveryPoint
             hasRebuiltIndexes = hasRebuiltIndexes || isTrusted
             if isTrusted || (handles != nil && scannedSegments.count > LogLoader.maxScannedOpen) { try syncScanned() }
-            if let marker { try remove(marker) }
+        } else if marker != nil {
+            try segment.syncIndexes()
         }
+        if let marker { try remove(marker) }
         return LoadedSegment(segment: segment, tail: tail, isTorn: isTorn)
     }
 
@@ -480,7 +550,7 @@ package struct LogLoader {
             try segment.writeIndexes(endingWith: tail.nextTimeEntry())
         }
         guard written == nil else { return segment.seal() }
-        segment.keepIndexesInMemory()
+        segment.abandonIndexFiles()
         hasRemovedFiles = true
     }
 

@@ -110,6 +110,12 @@ package struct ProducerStates: Sendable {
             .sorted { $0.firstOffset < $1.firstOffset }
     }
 
+    /// For a `RecoveryCheckpoint`, which also has the completed transactions that were not stable.
+    mutating func finishRestoring(transactions: [Transaction]) {
+        self.transactions = transactions
+        firstMarker = transactions.lazy.map(\.lastOffset).filter { $0 != .none }.min()
+    }
+
     /// The memory that is charged to the budget.
     var chargedBytes: Int {
         let largest = ProducerStates.bytesPerProducer + ProducerStates.maxCachedBatches * ProducerStates.bytesPerBatch

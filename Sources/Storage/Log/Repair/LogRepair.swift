@@ -84,6 +84,7 @@ package struct LogRepair {
 
     /// Runs the repair. Returns the new log end offset. `mode` may be nil if no batch is damaged.
     package mutating func run(_ mode: Mode?) throws(StorageError) -> Offset {
+        try RecoveryCheckpoint.remove(in: directory, fileSystem: fileSystem)
         let damaged = report.findings.filter { $0.damage != nil }
         switch mode {
         case .dropDamaged:

@@ -30,6 +30,8 @@ package struct LogTail: Hashable, Sendable {
     package var lastTimeEntry: Timestamp = .none
     /// The checksum of the last batch in the active segment; 0 while it is empty.
     package var lastChecksum: UInt32 = 0
+    /// Where that batch begins.
+    var lastPosition = 0
 
     /// The tail of an empty log, or of one whose last segment is empty.
     package init(at offset: Offset) {
@@ -107,6 +109,7 @@ package struct LogTail: Hashable, Sendable {
             }
             bytesSinceIndexEntry = 0
         }
+        lastPosition = segmentSize
         segmentSize += batch.byteCount
         bytesSinceIndexEntry += batch.byteCount
         endOffset = batch.nextOffset

@@ -4,7 +4,7 @@
 //
 // An entry says: the batch whose last offset is base + relative begins at byte `position` of the .log file.
 //
-// A sealed segment's index is memory-mapped. With `mayWait: false`, a lookup throws `.wouldBlock` instead of reading a
+// The index file is memory-mapped. With `mayWait: false`, a lookup throws `.wouldBlock` instead of reading a
 // page from disk.
 
 import Basics

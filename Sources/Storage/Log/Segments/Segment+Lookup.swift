@@ -29,17 +29,11 @@ extension Segment {
     }
 
     /// Runs `body` with the cached index that `cached` returns, or maps the index file and caches it through `cache`.
-    /// An in-memory index can grow, so `body` runs under the lock. A mapped index can block on a page fault, so `body`
-    /// runs without it.
+    /// A mapped index can block on a page fault, so `body` runs without the lock, on a copy.
     private func withIndex<Entry, Result>(
         _ kind: SegmentFileKind, mayWait: Bool, cached: (State) -> SparseIndex<Entry>?,
         cache: (inout State, SparseIndex<Entry>) -> Void, body: (SparseIndex<Entry>) throws(StorageError) -> Result
     ) throws(StorageError) -> Result {
-        let found = try state.withLock { state throws(StorageError) -> Result? in
-            guard let index = cached(state), !index.isMapped else { return nil }
-            return try body(index)
-        }
-        if let found { return found }
         let index = try cachedOrOpen(
             cached: cached,
             or: { () throws(StorageError) in
@@ -48,7 +42,48 @@ extension Segment {
                 let size = try file.storage.size()
                 return SparseIndex<Entry>(mapping: try file.storage.mapping(count: size - size % Entry.byteCount))
             }, cache: cache)
-        return try body(index)
+        do throws(StorageError) {
+            return try body(index)
+        } catch .file(let error) where error.kind == .wouldBlock && mayWait && !index.isReadable {
+            return try body(try mapped(index, kind: kind, cached: cached, cache: cache))
+        }
+    }
+
+    /// Returns a growing index with a mapping of its file. The mapping has room to grow, because renewing it takes a
+    /// read on an event loop to the thread pool.
+    private func mapped<Entry>(
+        _ index: SparseIndex<Entry>, kind: SegmentFileKind, cached: (State) -> SparseIndex<Entry>?,
+        cache: (inout State, SparseIndex<Entry>) -> Void
+    ) throws(StorageError) -> SparseIndex<Entry> {
+        let created = Result { () throws(StorageError) in
+            try store.open(base, kind: kind, isWritable: false).storage
+                .mapping(count: max(2 * index.count * Entry.byteCount, 64 << 10))
+        }
+        return try withStateTrackingHandles { state throws(StorageError) in
+            let current = cached(state)
+            if let current, current.isReadable { return current }
+            guard !state.arePathsInvalid else { throw .closed }
+            var result = index
+            result.mapping = try created.get()
+            // The segment may have been sealed meanwhile.
+            if var current {
+                current.mapping = result.mapping
+                cache(&state, current)
+            }
+            return result
+        }
+    }
+
+    /// Maps the written entries of both indexes and keeps them mapped, so that lookups work after the files are
+    /// removed.
+    func pinIndexes() throws(StorageError) {
+        state.withLock { $0.isPinnedOpen = true }
+        try withOffsetIndex(mayWait: true) { index throws(StorageError) in
+            if !index.isReadable { throw .file(.wouldBlock) }
+        }
+        try withTimeIndex(mayWait: true) { index throws(StorageError) in
+            if !index.isReadable { throw .file(.wouldBlock) }
+        }
     }
 
     // MARK: Indexes
@@ -77,7 +112,8 @@ extension Segment {
     /// The entry `number` of the offset index.
     func entry(_ number: Int, mayWait: Bool) throws(StorageError) -> OffsetIndex.Entry {
         try withOffsetIndex(mayWait: mayWait) { index throws(StorageError) in
-            try index.entry(at: number, mayWait: mayWait)
+            // A failed write may have thinned the index since the caller's search.
+            try index.entry(at: min(number, index.count - 1), mayWait: mayWait)
         }
     }
 

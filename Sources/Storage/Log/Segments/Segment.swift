@@ -23,6 +23,8 @@ package final class Segment: Sendable {
     /// Whether the files were used since the last call of `wasUsed`.
     private let isUsed = Atomic(false)
     let state: Mutex<State>
+    /// Held while index files are written. `state` may be locked inside it.
+    let indexFilesLock = Mutex(())
     /// The size of the memory mapping, which is large enough for the segment to grow into.
     let capacity: Int
     /// The end of the preallocated space, or `Int.max` if preallocation has failed.
@@ -49,10 +51,13 @@ package final class Segment: Sendable {
         var arePathsInvalid = false
         /// `SegmentHandles` must not close the files.
         var isPinnedOpen = false
+        var areIndexFilesAbandoned = false
         /// The segment is sealed and synced: its files may be closed and opened again.
         var mayClose: Bool
         /// `SegmentHandles` is tracking the segment.
         var isTracked = false
+        /// The segment's size at its last `RecoveryCheckpoint`, and the size of that file; 0 if unknown.
+        var checkpointed = (size: 0, fileSize: 0)
         var reclamation = ReclamationState.untouched
         var verifiedRanges: VerifiedRanges
         var residentBytes: ResidentBytes
@@ -65,7 +70,7 @@ package final class Segment: Sendable {
         }
     }
 
-    /// An active segment, with its indexes in memory. The first `preexistingSize` bytes are not verified yet.
+    /// An active segment, whose indexes can grow. The first `preexistingSize` bytes are not verified yet.
     package init(
         active file: any File, base: Offset, directory: String, fileSystem: any FileSystem, capacity: Int,
         offsets: OffsetIndex = OffsetIndex(), times: TimeIndex = TimeIndex(), aborted: [AbortedTransaction] = [],
@@ -103,7 +108,7 @@ package final class Segment: Sendable {
     // MARK: Files
 
     /// The file system for writes. Only local segments are writable.
-    private var fileSystem: any FileSystem {
+    var fileSystem: any FileSystem {
         guard let localFileSystem else { preconditionFailure("only local segments are writable") }
         return localFileSystem
     }
@@ -144,14 +149,15 @@ package final class Segment: Sendable {
 
     /// Runs `body` under the lock, then registers the segment with `SegmentHandles` if it now has open files that may
     /// be closed.
-    private func withStateTrackingHandles<Result>(
+    func withStateTrackingHandles<Result>(
         _ body: (inout State) throws(StorageError) -> Result
     ) throws(StorageError) -> Result {
         var isNew = false
         defer { if isNew { handles?.add(self) } }
         return try state.withLock { state throws(StorageError) in
             defer {
-                isNew = state.mayClose && !state.isTracked && !state.isPinnedOpen && state.isOpen
+                let isClosable = state.mayClose ? state.isOpen : state.hasGrowingMapping
+                isNew = isClosable && !state.isTracked && !state.isPinnedOpen
                 if isNew { state.isTracked = true }
             }
             return try body(&state)
@@ -161,12 +167,13 @@ package final class Segment: Sendable {
     /// Whether the files were used since the last read of this property. Reading it clears the flag.
     var wasUsed: Bool { isUsed.exchange(false, ordering: .relaxed) }
 
-    /// Closes the files until they are needed again. They stay open if the segment is not yet sealed and synced, or is
-    /// pinned open, for example by `invalidatePaths`.
+    /// Closes the files until they are needed again. Until the segment is sealed and synced, only its indexes are
+    /// unmapped. Nothing is closed if the segment is pinned open, for example by `invalidatePaths`.
     func close() {
         let dropped = state.withLock { state -> State.Files? in
             state.isTracked = false
-            return state.mayClose && !state.isPinnedOpen ? state.takeOpenFiles() : nil
+            guard !state.isPinnedOpen else { return nil }
+            return state.mayClose ? state.takeOpenFiles() : state.takeGrowingMappings()
         }
         _ = dropped
     }
@@ -202,18 +209,7 @@ package final class Segment: Sendable {
     /// Sets the final size just before the segment is sealed.
     package func setSealedSize(_ size: Int) { state.withLock { $0.size = size } }
 
-    private static let indexKinds: [SegmentFileKind] = [.offsetIndex, .timeIndex, .transactionIndex]
-
     package func path(_ kind: SegmentFileKind) -> String { store.path(base, kind: kind) }
-
-    /// Adds the index entries of a published batch.
-    package func addEntries(_ placement: LogTail.BatchPlacement) {
-        guard placement.offsetEntry != nil || placement.timeEntry != nil else { return }
-        state.withLock { state in
-            if let entry = placement.offsetEntry { state.offsets?.append(entry) }
-            if let entry = placement.timeEntry { state.times?.append(entry) }
-        }
-    }
 
     /// Adds a transaction whose abort marker is published in this segment.
     package func addAborted(_ transaction: AbortedTransaction) {
@@ -242,58 +238,17 @@ package final class Segment: Sendable {
         }
     }
 
-    /// Adds `lastTimeEntry` to the time index, and writes all indexes to their files without syncing them.
-    package func writeIndexes(endingWith lastTimeEntry: TimeIndex.Entry?) throws(StorageError) {
-        let (offsets, times, aborted) = state.withLock { state in
-            if let lastTimeEntry { state.times?.append(lastTimeEntry) }
-            return (state.offsets, state.times, state.aborted)
-        }
-        guard let offsets, let times else { return }
-        try writeIndex(offsets.encoded(), kind: .offsetIndex)
-        try writeIndex(times.encoded(), kind: .timeIndex)
-        guard let aborted else { return }
-        guard aborted.isEmpty else { return try writeIndex(TransactionIndex.encode(aborted), kind: .transactionIndex) }
-        // An existing file may describe records lost in a crash and must not apply to the records that replaced them.
-        let old = path(.transactionIndex)
-        try fileSystem.storage.removeIfPresent(old)
-    }
-
-    private func writeIndex(_ bytes: ByteSlice, kind: SegmentFileKind) throws(StorageError) {
-        let file = try fileSystem.storage.open(path(kind), mode: .replace)
-        try file.storage.write([bytes], at: 0)
-    }
-
     /// Syncs the .log file and, for a sealed segment, the index files, which startup trusts below the recovery point.
     package func sync(withIndexes: Bool) throws(StorageError) {
         try file().storage.sync()
-        guard withIndexes else { return }
-        for kind in Segment.indexKinds where try fileSystem.storage.attributes(path(kind)) != nil {
-            try fileSystem.storage.open(path(kind), mode: .update).storage.sync()
-        }
-    }
-
-    /// Keeps the indexes in memory after writing them failed. Removes the index files so that the next startup rebuilds
-    /// them.
-    package func keepIndexesInMemory() {
-        state.withLock { $0.isPinnedOpen = true }
-        for kind in Segment.indexKinds { try? fileSystem.remove(path(kind)) }
-    }
-
-    /// Frees the index entries in memory. From now on searches read the index files.
-    package func seal() {
-        state.withLock { state in
-            state.offsets = nil
-            state.times = nil
-        }
+        if withIndexes { try syncIndexes() }
     }
 
     /// Opens all of the segment's files and keeps them open, so that reads continue after a rename, even if a segment
     /// swap fails midway.
     func openAll() throws(StorageError) {
-        state.withLock { $0.isPinnedOpen = true }
+        try pinIndexes()
         _ = try file()
-        try withOffsetIndex(mayWait: true) { _ in }
-        try withTimeIndex(mayWait: true) { _ in }
         _ = try abortedTransactions()
     }
 
@@ -348,6 +303,18 @@ extension Segment.State {
     }
 
     var isOpen: Bool { file != nil || mapping != nil || offsets != nil || times != nil }
+
+    var hasGrowingMapping: Bool { offsets?.isGrowing == true && (offsets?.mapping != nil || times?.mapping != nil) }
+
+    /// Removes the mappings of growing indexes and returns them, like `takeOpenFiles`.
+    mutating func takeGrowingMappings() -> Files? {
+        guard hasGrowingMapping else { return nil }
+        defer {
+            offsets?.mapping = nil
+            times?.mapping = nil
+        }
+        return Files(offsets: offsets, times: times)
+    }
 
     /// Removes the open files of a sealed segment and returns them. The caller drops them after it has released the
     /// lock.

@@ -1,8 +1,9 @@
 // Limits the number of sealed segments with open files, because a broker may have more segments than the system allows
 // file descriptors or memory mappings. Recently used segments stay open, and idle ones are closed.
 //
-// A segment is tracked only once it is sealed and synced. Until then its file must stay open, because the kernel
-// reports writeback errors only through open descriptors. No other lock is taken while the list's lock is held.
+// Until a segment is sealed and synced, its .log file must stay open, because the kernel reports writeback errors only
+// through open descriptors. Such a segment is tracked only while its indexes are mapped. No other lock is taken while
+// the list's lock is held.
 
 import Basics
 import Synchronization
