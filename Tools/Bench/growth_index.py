@@ -31,7 +31,7 @@ def start_after_crash(program: str, megabytes: int) -> dict[str, float]:
         time.sleep(6)
         broker.kill()
         broker.start()
-        broker.command("offsets", "t")
+        broker.command("topic", "describe", "t")
         return {"MB read": broker.io_bytes("rchar") / 1e6}
 
 

@@ -80,7 +80,7 @@ extension LocalReplicas {
     func tryWritingCheckpoints(of directory: LogDirectory? = nil) -> Bool {
         do throws(StorageError) {
             if let directory {
-                try writeCheckpoints(of: directory, summary: checkpointSummary(of: directory))
+                try writeCheckpoints(of: directory, version: checkpointVersion(of: directory))
             } else {
                 try writeCheckpoints()
             }
@@ -94,12 +94,12 @@ extension LocalReplicas {
     }
 
     /// Writes the checkpoints of one log directory.
-    func writeCheckpoints(of directory: LogDirectory, summary: Int? = nil) throws(StorageError) {
+    func writeCheckpoints(of directory: LogDirectory, version: Int? = nil) throws(StorageError) {
         guard state.withLock({ !$0.isClosed }) else { return }
         try recovery.saveUnverified(in: directory)
         let hasMetadataLog = metadataLog.directory == directory.directory(of: metadataLog.partition)
         try directory.write(
-            trustedTime: maintenance.timeIfJumpSuspected(), at: environment.clock.wallClock, summary: summary,
+            trustedTime: maintenance.timeIfJumpSuspected(), at: environment.clock.wallClock, version: version,
             metadataLog: hasMetadataLog ? metadataLog : nil
         ) { checkpoints(of: directory) }
     }
@@ -141,23 +141,13 @@ extension LocalReplicas {
         return directoryIds[index]
     }
 
-    /// A hash of the inputs of `checkpoints(of:)` that is computed without allocating. Nil during a move.
-    private func checkpointSummary(of directory: LogDirectory) -> Int? {
-        let (replicas, unopened, isMoving) = state.withLock {
-            ($0.replicas, $0.unopenedLogs(in: directory), !$0.futures.byPartition.isEmpty)
+    /// A number that changes with the inputs of `checkpoints(of:)`. Nil while a replica is moving.
+    private func checkpointVersion(of directory: LogDirectory) -> Int? {
+        let changes = directory.health.changes.version()
+        return state.withLock { state in
+            guard state.futures.byPartition.isEmpty else { return nil }
+            return [changes, state.replicasVersion, state.quarantined.count, state.ignored.count].hashValue
         }
-        guard !isMoving else { return nil }
-        var summary = 0
-        for entry in replicas.values where entry.directory === directory {
-            var hasher = Hasher()
-            hasher.combine(entry.partition.key)
-            hasher.combine(entry.partition.highWatermark)
-            hasher.combine(entry.partition.log.recoveryPoint)
-            hasher.combine(entry.partition.log.checkpointedStartOffset)
-            summary &+= hasher.finalize()
-        }
-        for log in unopened { summary &+= TopicIdPartition(log.topicId, partition: log.id.partition).hashValue }
-        return summary
     }
 
     private func checkpoints(of directory: LogDirectory) -> LogDirectory.Checkpoints {
@@ -171,10 +161,12 @@ extension LocalReplicas {
             let log = entry.partition.log
             // Read the log start offset before the high watermark. In the opposite order it could exceed the high
             // watermark, which recovery treats as corruption.
-            checkpoints.startOffsets[id] = log.checkpointedStartOffset
+            let view = log.view
             checkpoints.topicIds[id.topic] = entry.partition.topicId
             checkpoints.recoveryPoints[id] = log.recoveryPoint
             checkpoints.highWatermarks[id] = entry.partition.highWatermark
+            // Kafka omits a start that equals the first segment's base offset, but it reveals the loss of that segment.
+            if view.end > .zero || log.configuration.remoteId != nil { checkpoints.startOffsets[id] = view.startOffset }
         }
         // A future replica never shares a directory with its source replica, so these entries cannot collide.
         for (id, future) in futures where future.logDirectory === directory {

@@ -43,7 +43,10 @@ package final class LocalReplicas: Sendable {
     /// overlap with all three.
     struct State {
         /// Replicas in service.
-        var replicas: [TopicPartition: (partition: Partition, directory: LogDirectory)] = [:]
+        var replicas: [TopicPartition: (partition: Partition, directory: LogDirectory)] = [:] {
+            didSet { replicasVersion += 1 }
+        }
+        var replicasVersion = 0
         /// Logs that are out of service because of a storage error.
         var quarantined: [TopicPartition: QuarantinedLog] = [:]
         /// Logs unknown to the startup metadata. Cleared once the metadata contains this process's registration.

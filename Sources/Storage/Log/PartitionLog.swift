@@ -94,14 +94,6 @@ package final class PartitionLog: Sendable {
     package var endOffset: Offset { readers.withLock { $0.published.end } }
     package var startOffset: Offset { readers.withLock { $0.published.startOffset } }
 
-    /// The log's entry in the start offset checkpoint. Kafka omits a start that equals the first segment's base offset,
-    /// but it reveals the loss of that segment.
-    package var checkpointedStartOffset: Offset? {
-        readers.withLock {
-            $0.published.end > .zero || $0.configuration.remoteId != nil ? $0.published.startOffset : nil
-        }
-    }
-
     package var localStartOffset: Offset { readers.withLock { $0.published.localStartOffset } }
 
     /// The total size of the .log files, in bytes.

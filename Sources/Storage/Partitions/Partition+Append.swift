@@ -316,6 +316,7 @@ extension Partition {
         // high watermark itself.
         let end = log.endOffset
         if offset > end { atomicHighWatermark.min(end.rawValue, ordering: .acquiringAndReleasing) }
+        directory.changes.mark()
         log.dropStableTransactions(below: offset)
         let (released, watchers) = state.withLock { state -> ([CommitWaiter], [Watcher]) in
             var watchers = state.watchers

@@ -54,6 +54,7 @@ extension Partition {
     package func advanceStart(to offset: Offset) {
         log.advanceStart(to: offset)
         announceStartOffset()
+        directory.changes.mark()
     }
 
     /// Wakes the idle fetches that have not seen the current log start offset.

@@ -61,6 +61,7 @@ extension Partition {
     /// Completes the parked requests covered by a sync up to `end`. On a leader, this may also advance the high
     /// watermark.
     package func completeSynced(upTo end: Offset) {
+        directory.changes.mark()
         let (released, committed) = state.withLock { state -> ([SyncWaiter], Offset?) in
             // If the log was truncated since the sync, these offsets may now hold different, unsynced records.
             let end = min(end, log.recoveryPoint)

@@ -16,6 +16,8 @@ package final class DirectoryHealth: Sendable {
     let stalled = Atomic(false)
     /// The writes and syncs that `StallDetector` watches.
     package let pendingOperations = PendingOperations()
+    /// Marked when a replica in this directory is appended to or synced, or its high watermark or log start rises.
+    package let changes = ChangeCounter()
     private let state = Mutex(State())
     /// Estimated free bytes: the last measurement minus the bytes reserved since.
     package let freeBytes = Atomic(Int.max)
@@ -137,6 +139,7 @@ package final class DirectoryHealth: Sendable {
     /// Subtracts `count` bytes from the free space estimate; nothing is allocated on disk. Returns false, and counts a
     /// rejection, if too little would be left for `priority`.
     package func reserveSpace(_ count: Int, priority: SpacePriority = .producer) -> Bool {
+        changes.mark()
         guard
             freeBytes.load(ordering: .relaxed) - count
                 >= priority.minFreeBytes(ofReserve: reserve.load(ordering: .relaxed))

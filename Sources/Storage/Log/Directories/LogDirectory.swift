@@ -64,8 +64,8 @@ package final class LogDirectory: Sendable {
         var startOffsets = CachedCheckpoint(name: LogDirectory.startOffsets)
         /// The content of `recoveryPoints`.
         var recoveryPointOffsets: OffsetCheckpoint?
-        /// The `summary` with which the offsets were last collected.
-        var summary: Int?
+        /// The `version` with which the offsets were last collected.
+        var version: Int?
         var refreshedAt = Timestamp(milliseconds: 0)
     }
 
@@ -351,14 +351,14 @@ package final class LogDirectory: Sendable {
     }
 
     /// Writes the checkpoints that `collect` returns, skipping unchanged files. `collect` runs under the lock, so older
-    /// state cannot overwrite newer state. It is not called if `summary`, a hash of its inputs, is unchanged.
+    /// state cannot overwrite newer state. It is not called if `version`, which identifies its inputs, is unchanged.
     ///
     /// `trusted` is the `RetentionClock` time while a wall clock jump is suspected. It is persisted because startup
     /// otherwise uses the checkpoint's modification time as the time the node last ran.
     ///
     /// `metadataLog` gets a recovery point too. It is separate because no-op records advance it even on an idle node.
     package func write(
-        trustedTime trusted: Timestamp? = nil, at now: Timestamp = Timestamp(milliseconds: 0), summary: Int? = nil,
+        trustedTime trusted: Timestamp? = nil, at now: Timestamp = Timestamp(milliseconds: 0), version: Int? = nil,
         metadataLog: PartitionLog? = nil, collect: () -> Checkpoints
     ) throws(StorageError) {
         try checkpointLock.withLock { written throws(StorageError) in
@@ -374,16 +374,16 @@ package final class LogDirectory: Sendable {
             {
                 written.recoveryPoints.invalidate()
                 written.refreshedAt = now
-                written.summary = nil
+                written.version = nil
             }
-            if summary == nil || summary != written.summary {
+            if version == nil || version != written.version {
                 let found = collect()
                 let recoveryPoints = OffsetCheckpoint(found.recoveryPoints, topicIds: found.topicIds)
                 written.recoveryPoints.update(recoveryPoints)
                 written.recoveryPointOffsets = recoveryPoints
                 written.highWatermarks.update(OffsetCheckpoint(found.highWatermarks, topicIds: found.topicIds))
                 written.startOffsets.update(OffsetCheckpoint(found.startOffsets, topicIds: found.topicIds))
-                written.summary = summary
+                written.version = version
             }
             let extra = metadataLog.map { "\($0.partition.topic) \($0.partition.partition) \($0.recoveryPoint)\n" }
             try written.recoveryPoints.write(extra: extra ?? "", in: path, fileSystem: fileSystem)

@@ -26,6 +26,8 @@ package struct RecoveryCheckpointer: Sendable {
     private var roundsUntilSweep = RecoveryCheckpointer.roundsPerSweep
     /// The number of logs that the current sweep has taken.
     private var sweptCount = 0
+    /// The directory's change version at the last sweep that found no work.
+    private var idleVersion: Int?
 
     package init(_ directory: LogDirectory) { self.directory = directory }
 
@@ -75,6 +77,8 @@ package struct RecoveryCheckpointer: Sendable {
     /// Returns the logs for this round, those with the most new data first. A sweep that exceeds the limits continues
     /// in the next round.
     private mutating func select(from logs: some Sequence<PartitionLog>) -> [PartitionLog] {
+        let version = directory.health.changes.version()
+        guard version != idleVersion else { return [] }
         roundsUntilSweep -= 1
         let isSweep = roundsUntilSweep <= 0
         var due: [(log: PartitionLog, bytes: Int)] = []
@@ -86,6 +90,7 @@ package struct RecoveryCheckpointer: Sendable {
             let limit = log.unsyncedBytes < bytes / 2 ? Self.maxSyncedBytes : Self.maxUnsyncedBytes
             if isSweep || bytes >= limit { due.append((log, bytes)) }
         }
+        if isSweep, due.isEmpty { idleVersion = version }
         due.sort { $0.bytes != $1.bytes ? $0.bytes > $1.bytes : $0.log.partition < $1.log.partition }
         var selected: [PartitionLog] = []
         var separateCount = 0

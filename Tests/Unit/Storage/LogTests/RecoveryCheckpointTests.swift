@@ -229,9 +229,9 @@ private let maxTailEntries = 2 * (512 + 32)
         let directory = try LogDirectory(temporary.path, fileSystem: files)
         var checkpoints = LogDirectory.Checkpoints()
         var collectCount = 0
-        func writtenFiles(at seconds: Int64, summary: Int?) throws -> [String] {
+        func writtenFiles(at seconds: Int64, version: Int?) throws -> [String] {
             files.takeCalls()
-            try directory.write(at: Timestamp(milliseconds: seconds * 1000), summary: summary) {
+            try directory.write(at: Timestamp(milliseconds: seconds * 1000), version: version) {
                 collectCount += 1
                 return checkpoints
             }
@@ -240,12 +240,12 @@ private let maxTailEntries = 2 * (512 + 32)
                 return String(path.dropFirst(temporary.path.count + 1))
             }
         }
-        #expect(try writtenFiles(at: 1000, summary: 1).count == 3)
-        #expect(try writtenFiles(at: 1005, summary: 1).isEmpty && collectCount == 1)
-        #expect(try writtenFiles(at: 1010, summary: nil).isEmpty)
+        #expect(try writtenFiles(at: 1000, version: 1).count == 3)
+        #expect(try writtenFiles(at: 1005, version: 1).isEmpty && collectCount == 1)
+        #expect(try writtenFiles(at: 1010, version: nil).isEmpty)
         checkpoints.highWatermarks[TopicPartition("t", 0)] = Offset(1)
-        #expect(try writtenFiles(at: 1015, summary: 1) == ["replication-offset-checkpoint.tmp"])
+        #expect(try writtenFiles(at: 1015, version: 1) == ["replication-offset-checkpoint.tmp"])
         // Startup takes this file's modification time as the time when the node last ran.
-        #expect(try writtenFiles(at: 1600, summary: 1) == ["recovery-point-offset-checkpoint.tmp"])
+        #expect(try writtenFiles(at: 1600, version: 1) == ["recovery-point-offset-checkpoint.tmp"])
     }
 }
