@@ -51,7 +51,11 @@ package struct AclFilter: Sendable {
 extension AclIndex {
     /// The ACLs that match `filter`, sorted by resource.
     package func matching(_ filter: AclFilter) -> [(id: Uuid, rule: AclBinding)] {
-        byId.filter { filter.matches($0.value) }.map { (id: $0.key, rule: $0.value) }.sorted {
+        var found: [(id: Uuid, rule: AclBinding)] = []
+        for id in candidates(for: filter) {
+            if let rule = byId[id], filter.matches(rule) { found.append((id, rule)) }
+        }
+        return found.sorted {
             ($0.rule.type.rawValue, $0.rule.name, $0.rule.pattern.rawValue, $0.id)
                 < ($1.rule.type.rawValue, $1.rule.name, $1.rule.pattern.rawValue, $1.id)
         }

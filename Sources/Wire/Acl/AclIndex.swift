@@ -1,4 +1,4 @@
-// All ACLs, indexed by resource name and principal so that authorization time does not grow with their number.
+// All ACLs, indexed by resource name and principal so that authorization, filters and changes do not visit the others.
 
 package import Basics
 
@@ -8,30 +8,29 @@ package struct AclIndex: Sendable {
         var principal: Principal
     }
 
-    private struct PrincipalAndType: Hashable {
+    private struct PrincipalKey: Hashable {
         var principal: Principal
         var type: ResourceType
+        var operation: AclOperation
     }
 
     /// The ACLs of one pattern type (literal or prefixed), indexed by name.
     private struct NameIndex {
-        /// The number of ACLs for each name.
-        var counts = SharedDictionary<String, Int>()
+        var ids = SharedDictionary<String, SharedSet<Uuid>>()
         var rules = SharedDictionary<NameAndPrincipal, [AclBinding]>()
 
-        mutating func insert(_ rule: AclBinding) {
-            counts[rule.name, default: 0] += 1
+        mutating func insert(_ rule: AclBinding, id: Uuid) {
+            ids[rule.name, default: SharedSet()].insert(id)
             rules[NameAndPrincipal(name: rule.name, principal: rule.principal), default: []].append(rule)
         }
 
         /// Removes one occurrence of `rule`, because ACLs with different IDs can be equal.
-        mutating func remove(_ rule: AclBinding) {
+        mutating func remove(_ rule: AclBinding, id: Uuid) {
             let key = NameAndPrincipal(name: rule.name, principal: rule.principal)
             guard var left = rules[key], let index = left.firstIndex(of: rule) else { return }
             left.remove(at: index)
             rules[key] = left.isEmpty ? nil : left
-            let count = (counts[rule.name] ?? 1) - 1
-            counts[rule.name] = count == 0 ? nil : count
+            ids.remove(id, forKey: rule.name)
         }
     }
 
@@ -41,11 +40,22 @@ package struct AclIndex: Sendable {
         var prefixed = NameIndex()
         /// The number of distinct prefixes of each byte length.
         var prefixLengths: [Int: Int] = [:]
+
+        /// Calls `body` with each literal name and prefix under which an ACL for the resource `name` may be indexed.
+        func forEachPattern(covering name: String, body: (NameIndex, String) -> Void) {
+            body(literal, name)
+            if name != AclBinding.wildcardResource { body(literal, AclBinding.wildcardResource) }
+            guard !prefixLengths.isEmpty else { return }
+            let bytes = name.utf8
+            for length in prefixLengths.keys where length <= bytes.count {
+                if let prefix = String(bytes.prefix(length)) { body(prefixed, prefix) }
+            }
+        }
     }
 
     package private(set) var byId = SharedDictionary<Uuid, AclBinding>()
     private var byResourceType: [ResourceType: ResourceTypeIndex] = [:]
-    private var idsByPrincipal = SharedDictionary<PrincipalAndType, Set<Uuid>>()
+    private var idsByPrincipal = SharedDictionary<PrincipalKey, SharedSet<Uuid>>()
     /// Incremented on every change.
     package private(set) var revision = 0
 
@@ -70,29 +80,29 @@ package struct AclIndex: Sendable {
         remove(id)
         revision += 1
         byId[id] = rule
-        idsByPrincipal[PrincipalAndType(principal: rule.principal, type: rule.type), default: []].insert(id)
+        let key = PrincipalKey(principal: rule.principal, type: rule.type, operation: rule.operation)
+        idsByPrincipal[key, default: SharedSet()].insert(id)
         switch rule.pattern {
-        case .literal: byResourceType[rule.type, default: ResourceTypeIndex()].literal.insert(rule)
+        case .literal: byResourceType[rule.type, default: ResourceTypeIndex()].literal.insert(rule, id: id)
         case .prefixed:
-            if byResourceType[rule.type]?.prefixed.counts[rule.name] == nil {
+            if byResourceType[rule.type]?.prefixed.ids[rule.name] == nil {
                 byResourceType[rule.type, default: ResourceTypeIndex()].prefixLengths[
                     rule.name.utf8.count, default: 0] += 1
             }
-            byResourceType[rule.type, default: ResourceTypeIndex()].prefixed.insert(rule)
+            byResourceType[rule.type, default: ResourceTypeIndex()].prefixed.insert(rule, id: id)
         }
     }
 
     package mutating func remove(_ id: Uuid) {
         guard let rule = byId.removeValue(forKey: id) else { return }
         revision += 1
-        let key = PrincipalAndType(principal: rule.principal, type: rule.type)
-        idsByPrincipal[key, default: []].remove(id)
-        if idsByPrincipal[key]?.isEmpty ?? false { idsByPrincipal[key] = nil }
+        let key = PrincipalKey(principal: rule.principal, type: rule.type, operation: rule.operation)
+        idsByPrincipal.remove(id, forKey: key)
         switch rule.pattern {
-        case .literal: byResourceType[rule.type]?.literal.remove(rule)
+        case .literal: byResourceType[rule.type]?.literal.remove(rule, id: id)
         case .prefixed:
-            byResourceType[rule.type]?.prefixed.remove(rule)
-            guard byResourceType[rule.type]?.prefixed.counts[rule.name] == nil else { return }
+            byResourceType[rule.type]?.prefixed.remove(rule, id: id)
+            guard byResourceType[rule.type]?.prefixed.ids[rule.name] == nil else { return }
             let length = rule.name.utf8.count
             let remaining = (byResourceType[rule.type]?.prefixLengths[length] ?? 1) - 1
             byResourceType[rule.type]?.prefixLengths[length] = remaining == 0 ? nil : remaining
@@ -102,31 +112,56 @@ package struct AclIndex: Sendable {
     /// For each name or prefix that matches `resource` and has ACLs, calls `body` with those that apply to `principal`.
     /// The slice is empty if they are all for other principals.
     func forEach(_ resource: Resource, principal: Principal, body: (ArraySlice<AclBinding>) -> Void) {
-        guard let typeIndex = byResourceType[resource.type] else { return }
-        func visit(_ nameIndex: NameIndex, _ name: String) {
-            guard nameIndex.counts[name] != nil else { return }
+        byResourceType[resource.type]?.forEachPattern(covering: resource.name) { nameIndex, name in
+            guard nameIndex.ids[name] != nil else { return }
             body((nameIndex.rules[NameAndPrincipal(name: name, principal: principal)] ?? [])[...])
             guard principal != AclBinding.wildcardPrincipal else { return }
             if let shared = nameIndex.rules[NameAndPrincipal(name: name, principal: AclBinding.wildcardPrincipal)] {
                 body(shared[...])
             }
         }
-        visit(typeIndex.literal, resource.name)
-        if resource.name != AclBinding.wildcardResource { visit(typeIndex.literal, AclBinding.wildcardResource) }
-        guard !typeIndex.prefixLengths.isEmpty else { return }
-        let name = resource.name.utf8
-        for length in typeIndex.prefixLengths.keys where length <= name.count {
-            if let prefix = String(name.prefix(length)) { visit(typeIndex.prefixed, prefix) }
+    }
+
+    /// The IDs of the ACLs that `principal` or the wildcard principal has for `operations` on a resource type.
+    func ids(for principal: Principal, type: ResourceType, operations: [AclOperation]) -> [SharedSet<Uuid>] {
+        Set([principal, AclBinding.wildcardPrincipal]).flatMap { principal in
+            operations.compactMap { idsByPrincipal[PrincipalKey(principal: principal, type: type, operation: $0)] }
         }
     }
 
-    /// The ACLs of a resource type for `principal` or the wildcard principal.
-    func rules(for principal: Principal, type: ResourceType) -> [AclBinding] {
-        Set([principal, AclBinding.wildcardPrincipal]).flatMap {
-            idsByPrincipal[PrincipalAndType(principal: $0, type: type)] ?? []
+    /// The IDs of all ACLs that `filter` may match: those of its resource name or its principal, whichever are fewer.
+    package func candidates(for filter: AclFilter) -> [Uuid] {
+        let types = filter.type.map { [$0] } ?? ResourceType.allCases
+        var choices: [[SharedSet<Uuid>]] = []
+        if let name = filter.name {
+            choices.append(types.flatMap { ids(named: name, type: $0, pattern: filter.pattern) })
         }
-        .compactMap { byId[$0] }
+        if let principal = filter.principal {
+            let operations = filter.operation.map { [$0] } ?? AclOperation.allCases
+            let keys = types.flatMap { type in
+                operations.map { PrincipalKey(principal: principal, type: type, operation: $0) }
+            }
+            choices.append(keys.compactMap { idsByPrincipal[$0] })
+        }
+        guard let fewest = choices.min(by: { $0.idCount < $1.idCount }) else { return Array(byId.keys) }
+        return Array(fewest.joined())
     }
+
+    private func ids(named name: String, type: ResourceType, pattern: AclFilter.Pattern) -> [SharedSet<Uuid>] {
+        guard let typeIndex = byResourceType[type] else { return [] }
+        guard case .covering = pattern else {
+            return [typeIndex.literal.ids[name], typeIndex.prefixed.ids[name]].compactMap(\.self)
+        }
+        var found: [SharedSet<Uuid>] = []
+        typeIndex.forEachPattern(covering: name) { nameIndex, name in
+            if let ids = nameIndex.ids[name] { found.append(ids) }
+        }
+        return found
+    }
+}
+
+extension [SharedSet<Uuid>] {
+    var idCount: Int { reduce(0) { $0 + $1.count } }
 }
 
 extension AclIndex: Equatable {

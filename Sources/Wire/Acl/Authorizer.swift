@@ -100,22 +100,60 @@ package struct Authorizer: Sendable {
         {
             return true
         }
-        let matching = rules.rules(for: principal, type: type).filter { rule in
+        func applies(_ rule: AclBinding) -> Bool {
             (rule.operation == operation || rule.operation == .all)
                 && rule.matchesOperationAndHost(operation, from: host)
         }
-        let denied = matching.filter { $0.permission == .deny }
-        return matching.contains { allowed in
-            allowed.permission == .allow
-                && !denied.contains { rule in
-                    switch rule.pattern {
-                    case .literal:
-                        rule.name == AclBinding.wildcardResource
-                            || (allowed.pattern == .literal && rule.name == allowed.name)
-                    case .prefixed:
-                        allowed.name != AclBinding.wildcardResource && rule.matchesResourceName(allowed.name)
-                    }
-                }
+        return rules.ids(for: principal, type: type, operations: [operation, .all]).joined().contains { id in
+            guard let allowed = rules.byId[id], allowed.permission == .allow, applies(allowed) else { return false }
+            var isDenied = false
+            rules.forEach(Resource(type, name: allowed.name), principal: principal) { matching in
+                isDenied = isDenied || matching.contains { $0.permission == .deny && applies($0) && $0.covers(allowed) }
+            }
+            return !isDenied
         }
+    }
+
+    /// Whether `principal` may perform `operation` on each resource in `sortedNames`, which must be ASCII. Each of the
+    /// principal's ACLs covers a range of the names, so they need not be authorized one by one.
+    package func authorizeEach(
+        _ principal: Principal, from host: HostAddress?, operation: AclOperation, type: ResourceType,
+        sortedNames: [String]
+    ) -> [Bool] {
+        guard !policy.superUsers.contains(principal) else { return Array(repeating: true, count: sortedNames.count) }
+        let ids = rules.ids(for: principal, type: type, operations: AclOperation.allCases)
+        // With `allowsIfNoAclFound`, the result also depends on the ACLs of other principals.
+        guard !policy.allowsIfNoAclFound, ids.idCount <= sortedNames.count else {
+            return sortedNames.map {
+                authorize(principal, from: host, operation: operation, resource: Resource(type, name: $0)).isAllowed
+            }
+        }
+        let matching = ids.joined().compactMap { rules.byId[$0] }.filter {
+            $0.matchesOperationAndHost(operation, from: host)
+        }
+        var isAllowed = Array(repeating: false, count: sortedNames.count)
+        for permission in [Permission.allow, .deny] {
+            for rule in matching where rule.permission == permission {
+                for index in rule.range(in: sortedNames) { isAllowed[index] = permission == .allow }
+            }
+        }
+        return isAllowed
+    }
+}
+
+extension AclBinding {
+    /// Whether this ACL matches every resource name that `other` matches.
+    fileprivate func covers(_ other: AclBinding) -> Bool {
+        switch pattern {
+        case .literal: name == AclBinding.wildcardResource || (other.pattern == .literal && name == other.name)
+        case .prefixed: other.name != AclBinding.wildcardResource && matchesResourceName(other.name)
+        }
+    }
+
+    /// The names that this ACL matches.
+    fileprivate func range(in sortedNames: [String]) -> Range<Int> {
+        guard pattern == .prefixed || name != AclBinding.wildcardResource else { return sortedNames.indices }
+        let start = sortedNames.partitionPoint { $0 >= name }
+        return start..<sortedNames.partitionPoint { $0 >= name && !matchesResourceName($0) }
     }
 }
