@@ -18,18 +18,18 @@ extension QuotaRules {
     package func describe(_ request: DescribeClientQuotasRequest) -> DescribeClientQuotasResponse {
         do throws(InvalidFilter) {
             let filter = try QuotaRules.filter(request.components)
-            return DescribeClientQuotasResponse { response in
-                response.entries = sorted.filter { entry in
-                    let names = entry.entity.names
-                    // A strict filter without components matches nothing, because every entity has at least one
-                    // component.
-                    guard !request.strict || names.count == filter.count else { return false }
-                    return filter.allSatisfy { type, condition in
-                        guard let name = names[type] else { return false }
-                        return condition == .any || condition == .name(name)
-                    }
-                }.map { QuotaRules.entry($0.entity, values: $0.values) }
+            var names: [String: String?] = [:]
+            for case (let type, .name(let name)) in filter { names.updateValue(name, forKey: type) }
+            let matching = candidates(with: names).filter { entity in
+                // A strict filter without components matches nothing, because every entity has at least one component.
+                guard !request.strict || entity.names.count == filter.count else { return false }
+                return filter.allSatisfy { type, condition in
+                    guard let name = entity.names[type] else { return false }
+                    return condition == .any || condition == .name(name)
+                }
             }
+            let entries = sorted(matching).map { QuotaRules.entry($0.entity, values: $0.values) }
+            return DescribeClientQuotasResponse { $0.entries = entries }
         } catch {
             return DescribeClientQuotasResponse {
                 $0.errorCode = error.code

@@ -39,10 +39,10 @@ package struct QuotaEntity: Hashable, Sendable {
         names.map { (type: $0.key, name: $0.value) }.sorted { $0.type > $1.type }
     }
 
-    /// The sort order of entities. Default entities sort before named ones.
-    fileprivate func precedes(_ other: QuotaEntity) -> Bool {
-        let mine = sorted
-        let others = other.sorted
+    /// The sort order of entities, given their `sorted` names. Default entities sort before named ones.
+    fileprivate static func precedes(
+        _ mine: [(type: String, name: String?)], _ others: [(type: String, name: String?)]
+    ) -> Bool {
         for (left, right) in zip(mine, others) {
             if left.type != right.type { return left.type > right.type }
             guard left.name != right.name else { continue }
@@ -68,13 +68,41 @@ package struct QuotaClient: Hashable, Sendable {
 
 /// All quotas of the cluster.
 package struct QuotaRules: Sendable, Equatable {
-    private var limits: [QuotaEntity: [String: Double]] = [:]
+    private struct Component: Hashable {
+        var type: String
+        var name: String?
+    }
+
+    /// How an entity identifies the user and the client ID.
+    private struct Level: Hashable {
+        enum Part { case absent, byDefault, named }
+
+        var user: Part
+        var clientId: Part
+    }
+
+    /// Kafka's order of precedence.
+    private static let levels = [
+        Level(user: .named, clientId: .named), Level(user: .named, clientId: .byDefault),
+        Level(user: .named, clientId: .absent), Level(user: .byDefault, clientId: .named),
+        Level(user: .byDefault, clientId: .byDefault), Level(user: .byDefault, clientId: .absent),
+        Level(user: .absent, clientId: .named), Level(user: .absent, clientId: .byDefault),
+    ]
+
+    private var limits = SharedDictionary<QuotaEntity, [String: Double]>()
+    private var entitiesByComponent = SharedDictionary<Component, SharedSet<QuotaEntity>>()
+    /// The number of entities at each level, so that `match` can skip the unused levels.
+    private var levelCounts: [Level: Int] = [:]
     /// The number of entities that have each quota key.
     private var counts: [String: Int] = [:]
     /// Connection rate limits, keyed by parsed address because one IP address can have several textual forms.
-    private var connectionRates: [HostAddress: Double] = [:]
+    private var connectionRates = SharedDictionary<HostAddress, Double>()
 
     package init() {}
+
+    package static func == (left: QuotaRules, right: QuotaRules) -> Bool {
+        left.limits == right.limits && left.connectionRates == right.connectionRates
+    }
 
     package func isLimited(_ kind: QuotaKind) -> Bool { counts[kind.rawValue] != nil }
 
@@ -83,14 +111,29 @@ package struct QuotaRules: Sendable, Equatable {
 
     /// All entities with their quotas, in a fixed order.
     package var sorted: [(entity: QuotaEntity, values: [(key: String, value: Double)])] {
-        limits.sorted { $0.key.precedes($1.key) }.map { ($0.key, $0.value.sorted { $0.key < $1.key }) }
+        sorted(Array(limits.keys))
+    }
+
+    func sorted(_ entities: [QuotaEntity]) -> [(entity: QuotaEntity, values: [(key: String, value: Double)])] {
+        let named = entities.map { (entity: $0, names: $0.sorted) }
+        return named.sorted { QuotaEntity.precedes($0.names, $1.names) }.map { entity, _ in
+            (entity, self[entity].sorted { $0.key < $1.key })
+        }
+    }
+
+    /// The entities that may have all of `names`: those with the rarest of them, or all entities if there is none.
+    package func candidates(with names: [String: String?]) -> [QuotaEntity] {
+        let choices = names.map { entitiesByComponent[Component(type: $0.key, name: $0.value)] ?? SharedSet() }
+        return choices.min { $0.count < $1.count }.map { Array($0) } ?? Array(limits.keys)
     }
 
     package mutating func apply(_ record: ClientQuotaRecord) {
         let entity = QuotaEntity(Dictionary(record.entity.map { ($0.entityType, $0.entityName) }) { _, last in last })
+        let existed = limits[entity] != nil
         let previous = limits[entity, default: [:]].updateValue(record.value, forKey: record.key)
         if record.remove { limits[entity]?[record.key] = nil }
         if limits[entity]?.isEmpty ?? false { limits[entity] = nil }
+        if existed != (limits[entity] != nil) { updateIndexes(for: entity, exists: !existed) }
         let change = (record.remove ? 0 : 1) - (previous == nil ? 0 : 1)
         let count = counts[record.key, default: 0] + change
         counts[record.key] = count > 0 ? count : nil
@@ -99,6 +142,22 @@ package struct QuotaRules: Sendable, Equatable {
         {
             connectionRates[ip] = record.remove ? nil : record.value
         }
+    }
+
+    private mutating func updateIndexes(for entity: QuotaEntity, exists: Bool) {
+        for (type, name) in entity.names {
+            let component = Component(type: type, name: name)
+            if exists {
+                entitiesByComponent[component, default: SharedSet()].insert(entity)
+            } else {
+                entitiesByComponent.remove(entity, forKey: component)
+            }
+        }
+        func part(_ type: String) -> Level.Part {
+            entity.names[type].map { $0 == nil ? .byDefault : .named } ?? .absent
+        }
+        levelCounts[Level(user: part(QuotaEntity.user), clientId: part(QuotaEntity.clientId)), default: 0] +=
+            exists ? 1 : -1
     }
 
     /// A limit and the clients that share it: those with the same user, the same client ID, or both.
@@ -110,19 +169,19 @@ package struct QuotaRules: Sendable, Equatable {
     /// Returns the quota for `client`: the first in Kafka's order of precedence. A client without a client id has the
     /// quota of its user.
     package func match(_ kind: QuotaKind, client: QuotaClient) -> Match? {
-        let user = client.user
-        let id = client.clientId
-        let userOnly = QuotaClient(user: user, clientId: "")
-        let clientIdOnly = QuotaClient(user: "", clientId: id)
-        let candidates: [(rule: QuotaEntity, sharedBy: QuotaClient)] = [
-            (QuotaEntity(user: user, clientId: id), client), (QuotaEntity(user: user, clientId: nil), client),
-            (QuotaEntity(user: user), userOnly),
-            (QuotaEntity(user: nil, clientId: id), client), (QuotaEntity(user: nil, clientId: nil), client),
-            (QuotaEntity(user: nil), userOnly),
-            (QuotaEntity(clientId: id), clientIdOnly), (QuotaEntity(clientId: nil), clientIdOnly),
-        ]
-        for (rule, sharedBy) in candidates where !id.isEmpty || rule.names[QuotaEntity.clientId] == nil {
-            if let limit = limits[rule]?[kind.rawValue] { return Match(limit: limit, sharedBy: sharedBy) }
+        for level in QuotaRules.levels where levelCounts[level, default: 0] > 0 {
+            guard !client.clientId.isEmpty || level.clientId == .absent else { continue }
+            var entity = QuotaEntity([:])
+            var sharedBy = QuotaClient(user: "", clientId: "")
+            if level.user != .absent {
+                entity.names.updateValue(level.user == .named ? client.user : nil, forKey: QuotaEntity.user)
+                sharedBy.user = client.user
+            }
+            if level.clientId != .absent {
+                entity.names.updateValue(level.clientId == .named ? client.clientId : nil, forKey: QuotaEntity.clientId)
+                sharedBy.clientId = client.clientId
+            }
+            if let limit = limits[entity]?[kind.rawValue] { return Match(limit: limit, sharedBy: sharedBy) }
         }
         return nil
     }
