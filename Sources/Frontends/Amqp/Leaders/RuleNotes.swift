@@ -7,7 +7,7 @@ struct RuleNotes {
     let hasShareConsumers: Bool
 
     var texts: [String] {
-        let consumers = machine?.consumers ?? []
+        let consumers = machine?.consumers ?? ConsumerList()
         let hasExclusiveConsumer = consumers.contains { $0.options.isExclusive || $0.options.isStandby }
         let notes: [(applies: Bool, text: String)] = [
             (

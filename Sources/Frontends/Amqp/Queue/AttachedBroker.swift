@@ -66,7 +66,7 @@ package final class AttachedBrokers {
 }
 
 final class LeaderConsumer {
-    /// Bounded because each delivery may scan all consumers of the queue.
+    /// Bounded because a delivery may visit all consumers that have a selector or lack credit.
     static let maxPerQueue = 10_000
 
     let broker: AttachedBroker
@@ -81,6 +81,10 @@ final class LeaderConsumer {
     var groupCount = 0
     /// The queue's iteration in which no ready message was left for the consumer.
     var drainedIteration: Int?
+    /// Set by `ConsumerList`. Labels ascend in dispatch order.
+    var label = 0
+    /// Whether `ConsumerList` considers the consumer for deliveries.
+    var isCandidate = false
 
     init(_ broker: AttachedBroker, options: ConsumerOptions, registeredAt: Timestamp) {
         self.broker = broker

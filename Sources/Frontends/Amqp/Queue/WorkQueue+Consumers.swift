@@ -52,7 +52,7 @@ extension WorkQueue {
                 return emit(.send(.consumerDisplaced(consumer: consumer.options.id), to: consumer.broker))
             }
             // An older broker cannot be told to close the connection.
-            if settings.hasSingleActiveConsumer { consumers.append(consumer) }
+            if settings.hasSingleActiveConsumer { consumers.insert(consumer, at: consumers.count) }
             return
         }
         lastRank = max(lastRank, rank)
@@ -78,13 +78,25 @@ extension WorkQueue {
         if consumer.options.isStandby { chooseActiveStandby() }
     }
 
-    /// Removes consumers and browsers. Returns whether there were consumers among them.
-    @discardableResult
-    func removeConsumers(where hasEnded: (LeaderConsumer) -> Bool) -> Bool {
-        if !browsers.isEmpty { browsers.removeAll(where: hasEnded) }
-        let ended = consumers.filter(hasEnded)
-        guard !ended.isEmpty else { return false }
-        consumers.removeAll(where: hasEnded)
+    /// Removes a consumer or a browser.
+    func removeConsumer(_ id: Int64, of broker: AttachedBroker) {
+        if !browsers.isEmpty { browsers.removeAll { $0.broker === broker && $0.options.id == id } }
+        remove(consumers.withId(id, of: broker))
+    }
+
+    /// Removes a broker's consumers and browsers. Returns whether it had consumers.
+    func removeConsumers(of node: NodeId) -> Bool {
+        if !browsers.isEmpty { browsers.removeAll { $0.broker.node == node } }
+        let ended = consumers.filter { $0.broker.node == node }
+        remove(ended)
+        return !ended.isEmpty
+    }
+
+    private func remove(_ ended: [LeaderConsumer]) {
+        guard !ended.isEmpty else { return }
+        for consumer in ended.reversed() {
+            if let index = consumers.position(of: consumer) { consumers.remove(at: index) }
+        }
         if ended.contains(where: \.options.isStandby) { chooseActiveStandby() }
         departing += ended.filter { $0.ownsGroups || $0.options.isStandby }
         handingOver += ended.filter {
@@ -92,7 +104,6 @@ extension WorkQueue {
         }
         closeCursors(of: ended.filter { !$0.ownsGroups && !$0.options.isStandby })
         markUsed()
-        return true
     }
 
     /// Ends the departing consumers whose messages have all been settled or requeued.
@@ -116,7 +127,11 @@ extension WorkQueue {
         if yieldsToShareConsumer { wake(at: now + .seconds(1)) }
     }
 
-    func reorderConsumers() { for consumer in exchange(&consumers, with: []) { add(consumer) } }
+    func reorderConsumers() {
+        let all = Array(consumers)
+        for index in all.indices.reversed() { consumers.remove(at: index) }
+        for consumer in all { add(consumer) }
+    }
 
     /// The highest priority wins, then the earliest subscription.
     private func chooseActiveStandby() {
@@ -132,7 +147,8 @@ extension WorkQueue {
     func add(_ consumer: LeaderConsumer, winsTie: Bool = false) {
         usage.hadConsumer = true
         let options = consumer.options
-        let predecessor = consumers.lastIndex { other in
+        let end = settings.hasSingleActiveConsumer ? consumers.count : consumers.endOfPriority(options.priority)
+        let predecessor = consumers[..<end].lastIndex { other in
             if ordersByPriority, other.options.priority != options.priority {
                 return other.options.priority > options.priority
             }

@@ -120,30 +120,47 @@ extension WorkQueue {
         return memory.usedBytes(of: .unacked) < memory.limit(of: .unacked) / 4 ? nil : .unackedMemory
     }
 
-    /// The consumers eligible for deliveries. An exclusive standby, or a quorum queue's single active consumer, waits
-    /// until the consumer it displaced has no unacked messages.
-    var activeConsumers: ArraySlice<LeaderConsumer> {
-        guard handingOver.isEmpty, !yieldsToShareConsumer else { return [] }
+    /// The positions of the consumers eligible for deliveries. An exclusive standby, or a quorum queue's single active
+    /// consumer, waits until the consumer it displaced has no unacked messages.
+    var activePositions: Range<Int> {
+        guard handingOver.isEmpty, !yieldsToShareConsumer, !consumers.isEmpty else { return 0..<0 }
         guard settings.hasSingleActiveConsumer else {
-            guard departing.isEmpty || !departing.contains(where: \.options.isStandby) else { return [] }
-            guard let activeStandby, let index = consumers.firstIndex(where: { $0 === activeStandby }) else {
-                return consumers[...]
+            guard departing.isEmpty || !departing.contains(where: \.options.isStandby) else { return 0..<0 }
+            guard let activeStandby, let index = consumers.position(of: activeStandby) else {
+                return 0..<consumers.count
             }
-            return consumers.contains { $0.options.isStandby && $0 !== activeStandby && $0.unackedCount > 0 }
-                ? [] : consumers[index...index]
+            return hasUnackedConsumer { $0.options.isStandby && $0 !== activeStandby } ? 0..<0 : index..<index + 1
         }
-        return settings.kind == .quorum && consumers.dropFirst().contains { $0.unackedCount > 0 }
-            ? [] : consumers.prefix(1)
+        return settings.kind == .quorum && hasUnackedConsumer { $0 !== consumers[0] } ? 0..<0 : 0..<1
+    }
+
+    /// Whether a consumer with unacked messages matches. Does not visit the other consumers.
+    private func hasUnackedConsumer(where matches: (LeaderConsumer) -> Bool) -> Bool {
+        attachedBrokers.all.contains { broker in
+            broker.unackedCounts.keys.contains { consumers.withId($0, of: broker).contains(where: matches) }
+        }
     }
 
     private func nextConsumerIndex() -> Int? {
         starvedClients.removeAll(keepingCapacity: true)
-        return activeConsumers.firstIndex(where: hasCapacity)
+        let active = activePositions
+        return nextConsumerIndex(from: active.lowerBound, upTo: active.upperBound)
+    }
+
+    /// The position of the first consumer that `hasCapacity`.
+    func nextConsumerIndex(from start: Int, upTo end: Int) -> Int? {
+        var next = start
+        while let index = consumers.firstWithPrefetchCapacity(from: next, upTo: end) {
+            if hasCredit(consumers[index]) { return index }
+            next = index + 1
+        }
+        return nil
     }
 
     /// Whether the prefetch and the credit allow a delivery. If only credit is missing, the queue is woken for it.
-    func hasCapacity(_ consumer: LeaderConsumer) -> Bool {
-        guard consumer.hasPrefetchCapacity else { return false }
+    func hasCapacity(_ consumer: LeaderConsumer) -> Bool { consumer.hasPrefetchCapacity && hasCredit(consumer) }
+
+    private func hasCredit(_ consumer: LeaderConsumer) -> Bool {
         if credit.hasCredit(consumer.client) { return true }
         starvedClients.append(consumer.client)
         return false

@@ -32,10 +32,11 @@ extension WorkQueue {
                 count += ids.count
             case .call(.cancel(let id), let broker):
                 handingOver.removeAll { $0.broker === broker && $0.options.id == id }
-                removeConsumers { $0.broker === broker && $0.options.id == id }
+                removeConsumer(id, of: broker)
                 markUsed()
             case .call(.setPrefetch(let id, let prefetch), let broker):
                 (consumer(id, of: broker) ?? browser(id, of: broker))?.options.prefetch = prefetch
+                consumers.markChanged(id, of: broker)
             case .call(.append, _), .call(.request, _):
                 preconditionFailure("appends and requests belong in the request queue")
             }
@@ -45,7 +46,7 @@ extension WorkQueue {
     }
 
     func consumer(_ id: Int64, of broker: AttachedBroker) -> LeaderConsumer? {
-        consumers.first { $0.broker === broker && $0.options.id == id }
+        consumers.withId(id, of: broker).first
     }
 
     /// Replaces a broker's state. Requeues the messages that it no longer reports as unacked.
@@ -99,11 +100,6 @@ extension WorkQueue {
         usage.unreachableBrokers[node] =
             hadConsumers && loss == .unreachable ? now + PeerTransport.peerTimeout * 2 : nil
         changes.prepend(.revoke(node, exceptEpoch: nil, fromId: .min))
-    }
-
-    /// Returns whether the broker had any.
-    private func removeConsumers(of node: NodeId) -> Bool {
-        removeConsumers { $0.broker.node == node }
     }
 
     private func settle(_ ids: [Int64], disposition: Disposition, by broker: AttachedBroker, consumer: Int64) {

@@ -91,7 +91,8 @@ extension WorkQueue {
     private func isDrained(_ consumer: LeaderConsumer) -> Bool {
         guard consumer.hasPrefetchCapacity else { return true }
         guard !consumer.options.isBrowser else { return !browsers.contains { $0 === consumer } }
-        guard acquisitionLimit == nil, activeConsumers.contains(where: { $0 === consumer }) else { return true }
+        guard acquisitionLimit == nil, let index = consumers.position(of: consumer), activePositions.contains(index)
+        else { return true }
         return readyCount == 0 || consumer.drainedIteration == iteration
     }
 
@@ -213,14 +214,17 @@ extension WorkQueue {
     private var immediateCapacity: Int {
         guard readyCount == 0, acquisitionLimit == nil else { return 0 }
         let maximum = min(WorkQueue.messagesPerIteration, store.maxAcquired - acquiredCount)
-        let available = activeConsumers.filter {
-            $0.options.selector == nil && $0.hasPrefetchCapacity && credit.hasCredit($0.client)
+        let active = activePositions
+        var next = active.lowerBound
+        var capacity = 0
+        while capacity < maximum, let index = consumers.firstWithPrefetchCapacity(from: next, upTo: active.upperBound) {
+            next = index + 1
+            let consumer = consumers[index]
+            guard consumer.options.selector == nil, credit.hasCredit(consumer.client) else { continue }
+            let prefetch = consumer.options.prefetch
+            capacity += prefetch == 0 ? maximum : min(maximum, prefetch - consumer.unackedCount)
         }
-        return min(
-            maximum,
-            available.reduce(0) {
-                $0 + ($1.options.prefetch == 0 ? maximum : min(maximum, $1.options.prefetch - $1.unackedCount))
-            })
+        return min(maximum, capacity)
     }
 
     /// Dead-letters the records for reject-publish-dlx. It must not wait for memory, which dead letters on their way to

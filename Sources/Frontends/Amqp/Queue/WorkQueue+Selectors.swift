@@ -172,12 +172,13 @@ extension WorkQueue {
         if !requeuedAtBack.isEmpty { wake(at: now) }
         checkUnavailable()
         starvedClients.removeAll(keepingCapacity: true)
-        let active = activeConsumers.indices
+        let active = activePositions
         var index = active.lowerBound
         var undecidedId: Int64?
-        while index < active.upperBound, remainingWork > 0 {
+        while remainingWork > 0, let next = nextConsumerIndex(from: index, upTo: active.upperBound) {
+            index = next
             let consumer = consumers[index]
-            let lookup = hasCapacity(consumer) ? nextMessage(for: consumer) : .none
+            let lookup = nextMessage(for: consumer)
             guard case .found(let entry) = lookup else {
                 if case .pending = lookup { undecidedId = min(undecidedId ?? .max, firstUndecidedId(for: consumer)) }
                 index += 1
@@ -329,7 +330,7 @@ extension WorkQueue {
         let groupCount = consumer.groupCount
         selection.groups.assign(group, to: consumer, cursor: cursor)
         if consumer.groupCount != groupCount, !settings.hasSingleActiveConsumer, activeStandby == nil,
-            let index = consumers.firstIndex(where: { $0 === consumer })
+            let index = consumers.position(of: consumer)
         {
             add(consumers.remove(at: index))
         }
@@ -341,7 +342,7 @@ extension WorkQueue {
     func recoverGroupOwners() -> Bool {
         guard let first = selection.ownerRecoveryId else { return true }
         var owners: [NodeId: [Int64: LeaderConsumer]] = [:]
-        for consumer in consumers + departing where consumer.options.usesGroups {
+        for consumer in Array(consumers) + departing where consumer.options.usesGroups {
             owners[consumer.broker.node, default: [:]][consumer.options.id] = consumer
         }
         for (id, message) in unacked.elements(from: first, limit: WorkQueue.messagesPerIteration) {

@@ -68,7 +68,7 @@ package final class WorkQueue {
     private var effects: [Effect] = []
 
     /// Highest priority first, then in dispatch order.
-    var consumers: [LeaderConsumer] = []
+    let consumers = ConsumerList()
     /// The only consumer that receives messages, if any consumer is an exclusive standby.
     var activeStandby: LeaderConsumer?
     /// Canceled consumers that own message groups or were exclusive. Their successors wait until their unacked messages
@@ -135,6 +135,9 @@ package final class WorkQueue {
     package var readyCount: Int { store.readyCount + requeuedAtBack.count }
     package var acquiredCount: Int { unacked.count + requeuedAtBack.count + deadLetters.count }
 
+    /// How many consumers have been examined in search of one with capacity.
+    package var visitedConsumerCount: Int { consumers.visitCount }
+
     /// `process` must follow, but may cover several events.
     package func handle(_ event: Event, at moment: Moment) {
         self.moment = moment
@@ -161,6 +164,7 @@ package final class WorkQueue {
 
     private func receive(_ call: QueueCall, from broker: AttachedBroker) {
         broker.countUnacked(in: call)
+        if case .settle(_, let id, _) = call { consumers.markChanged(id, of: broker) }
         switch call {
         case .append(let number, let batch, let isRetry, let isBestEffort) where !settings.rejectsWhenFull || isRetry:
             append(batch, as: Append(broker: broker, number: number, isBestEffort: isBestEffort), isRetry: isRetry)
@@ -243,7 +247,7 @@ package final class WorkQueue {
         if bytes != reservedBytes { memory.reserve(bytes - exchange(&reservedBytes, with: bytes), for: .unacked) }
     }
 
-    /// Traps if the state is inconsistent. Takes time in proportion to `acquiredCount`.
+    /// Traps if the state is inconsistent. Takes time in proportion to `acquiredCount` and the consumers.
     package func checkInvariants() {
         let waiting = (Array(deadLetters.waiting) + deadLetters.failed).map(\.id)
         let ids = unacked.map(\.key) + requeuedAtBack.map(\.ref.id) + waiting
@@ -255,6 +259,7 @@ package final class WorkQueue {
         precondition(
             attachedBrokers.all.allSatisfy { $0.storedCount <= $0.dispositionCount },
             "only received dispositions may be confirmed")
+        consumers.checkInvariants()
         precondition(appends.batches > 0 || appends.count == 0, "only appends in flight may reserve queue length")
     }
 }
