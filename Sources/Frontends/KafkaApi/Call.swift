@@ -165,6 +165,12 @@ package final class Call: Caller {
             with: response.frame(version: version, correlationId: context.correlationId, spare: &shard.spareBuffer))
     }
 
+    /// Like the fast path above, for any number of partitions.
+    func respond(_ response: PlainFetchResponse) {
+        guard complete() else { return }
+        session.complete(self, with: response.frame(version: version, correlationId: context.correlationId))
+    }
+
     /// Fast path for a produce response without errors or throttling. Requires that `hasRequestQuota` is false.
     func respond(_ response: SingleProduceResponse) {
         guard complete() else { return }

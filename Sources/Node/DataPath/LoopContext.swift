@@ -20,8 +20,13 @@ package final class LoopContext {
     package let replicas: ReplicaService
     package let logger: Logger
     package var view: ClusterView {
-        didSet { lastTopic = nil }
+        didSet {
+            lastTopic = nil
+            viewNumber += 1
+        }
     }
+    /// Lets a parked request detect a new view without keeping the old one alive.
+    private(set) var viewNumber = 0
     package private(set) lazy var peers = node.makePeers(on: loop, clientId: "broker-\(node.nodeId)") {
         [unowned self] in view.image
     }

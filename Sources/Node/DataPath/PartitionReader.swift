@@ -60,7 +60,7 @@ package struct PartitionRead: Sendable {
     /// For a follower fetch: its offset and high watermark, and the local log end offset.
     var followerState: (offset: Offset, highWatermark: Offset, logEnd: Offset)?
 
-    fileprivate init() {}
+    init() {}
 
     package init(_ error: PartitionError) { self.error = error }
 
@@ -109,6 +109,14 @@ package struct PartitionReader: Sendable {
         case logEnd
         case highWatermark
         case lastStable
+
+        func offset(in replica: Partition) -> Offset {
+            switch self {
+            case .logEnd: replica.log.endOffset
+            case .highWatermark: replica.highWatermark
+            case .lastStable: replica.lastStableOffset
+            }
+        }
     }
 
     let sources: [Source]
@@ -139,7 +147,8 @@ package struct PartitionReader: Sendable {
         return results
     }
 
-    private func read(
+    /// Reads one partition. With `isFirst`, its first batch may exceed the limits.
+    func read(
         _ replica: Partition, position: ReadPosition, budget: Int, isFirst: Bool, access: DiskAccess, scratch: Memory?
     ) -> PartitionRead? {
         var result = PartitionRead()
@@ -158,6 +167,13 @@ package struct PartitionReader: Sendable {
             result.divergence = divergence
             result.logStart = replica.log.startOffset
             return result
+        }
+        // Most partitions of a consumer without a session are caught up, and need no view of their segments.
+        if self.limit != .logEnd, position.offset == result.highWatermark {
+            result.logStart = replica.log.startOffset
+            result.isAtLimit = true
+            if self.limit == .lastStable { result.aborted = [] }
+            if result.logStart <= position.offset { return result }
         }
         do throws(LogReadError) {
             let read = try replica.log.read(

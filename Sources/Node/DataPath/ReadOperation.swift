@@ -1,5 +1,9 @@
 // The protocol-independent part of a fetch. If fewer than the minimum bytes are available, the read is parked, without
 // holding a thread, until a partition grows or the wait expires.
+//
+// A parked read of several partitions keeps its watchers (`ParkedPartitions`), and checks only the partition that woke
+// it. Once that completes the minimum, it reads the partitions that have records or have changed. Anything else reads
+// all partitions again: new metadata, an error, a read from disk or tiered storage, or the end of the wait.
 
 import Basics
 import Environment
@@ -11,6 +15,11 @@ package import Partitions
 package protocol ReadClient: AnyObject {
     /// The partitions to read. Called before each attempt, because leaders and permissions change.
     func sources() -> [PartitionReader.Source]
+    /// Like `sources()[index]`, without resolving the other partitions.
+    func source(at index: Int) -> PartitionReader.Source
+    /// Appends the idle partitions that have changed to the sources, and returns the number of sources. They take their
+    /// places in the order of reading with the next call of `sources`.
+    func appendChangedIdlePartitions() -> Int
     /// The client's other partitions, which `sources` omits until they change. Nil if there are none.
     var idlePartitions: IdlePartitions? { get }
     /// Whether a newer request has taken over the idle partitions. The read then ends without waiting.
@@ -27,6 +36,13 @@ package final class ReadOperation {
         /// Reading on the thread pool. On the final attempt, the operation finishes regardless of how much is found.
         case readingOnPool(isLast: Bool)
         case complete
+    }
+
+    private enum NextStep {
+        case keepWaiting
+        /// The minimum is probably available.
+        case readOutdated
+        case readAll
     }
 
     /// How long to wait before sending a follower a new high watermark without records. Under load it piggybacks on the
@@ -53,7 +69,13 @@ package final class ReadOperation {
     private var sendsHighWatermark = false
     private var remoteBatchingTimer: TimerToken?
     private var hasWaitedForRemote = false
-    private var watches: [(partition: Partition, token: Partition.WatchToken)] = []
+    private var parked = ParkedPartitions()
+    /// The view in which the sources were last resolved.
+    private var viewNumber = 0
+    /// Whether a wakeup may rely on `parked` for the other partitions.
+    private var keepsResults = false
+    /// Whether `parked` is out of order, because idle partitions were appended to it.
+    private var hasAppendedPartitions = false
     private var watchedIdlePartitions: IdlePartitions?
     private var state = State.waiting
 
@@ -92,15 +114,13 @@ package final class ReadOperation {
             return
         case .complete: return
         }
-        let reader = PartitionReader(
-            sources: client.sources(), limit: limit, maxBytes: maxBytes, logger: context.logger)
+        keepsResults = false
+        hasAppendedPartitions = false
+        viewNumber = context.viewNumber
+        let reader = reader(of: client.sources())
         if let results = reader.read(afterAppend ? .memoryOnlyAfterAppend : .memoryOnly, scratch: context.headerScratch)
         {
-            for index in results.indices {
-                if let ahead = results[index].readAhead {
-                    context.node.environment.pool(for: .reads).run { ahead.prefetch() }
-                }
-            }
+            prefetch(after: results)
             return finishOrPark(results, isFinalAttempt: isFinalAttempt)
         }
         state = .readingOnPool(isLast: isFinalAttempt)
@@ -110,6 +130,72 @@ package final class ReadOperation {
             self.state = .waiting
             self.finishOrPark(results, isFinalAttempt: isFinalAttempt)
         }
+    }
+
+    private func reader(of sources: [PartitionReader.Source]) -> PartitionReader {
+        PartitionReader(sources: sources, limit: limit, maxBytes: maxBytes, logger: context.logger)
+    }
+
+    private func prefetch(after results: [PartitionRead]) {
+        for index in results.indices {
+            if let ahead = results[index].readAhead { context.node.environment.pool(for: .reads).run { ahead.prefetch() } }
+        }
+    }
+
+    /// Handles a change of the partition at `index`, or of the idle partitions if that is nil.
+    private func wake(_ index: Int?) {
+        // A watcher from before the last read may report an index that no longer exists.
+        guard keepsResults, viewNumber == context.viewNumber, caller.canRespond, !client.isSuperseded,
+            index ?? 0 < parked.count
+        else { return read(isFinalAttempt: false, afterAppend: true) }
+        switch index.map({ check($0) }) ?? checkIdlePartitions() {
+        case .keepWaiting: break
+        case .readOutdated: readOutdatedPartitions()
+        case .readAll: read(isFinalAttempt: false, afterAppend: true)
+        }
+    }
+
+    /// Reads one partition to learn its size, and watches it again if the read keeps waiting.
+    private func check(_ index: Int) -> NextStep {
+        guard case .replica(let replica, let position) = client.source(at: index) else { return .readAll }
+        let hasRecords = position.offset < limit.offset(in: replica)
+        if hasRecords, minBytes <= 1 { return .readOutdated }
+        guard
+            let result = reader(of: []).read(
+                replica, position: position, budget: maxBytes, isFirst: index <= parked.firstWithRecords,
+                access: .memoryOnlyAfterAppend, scratch: context.headerScratch),
+            !result.needsImmediateResponse, !result.awaitsHighWatermark, !result.isFromBucket
+        else { return .readAll }
+        let isWatched = watch(result, at: index, defersHighWatermark: false)
+        guard parked.availableBytes < minBytes else { return .readOutdated }
+        if !isWatched { waker(for: index)() }
+        return .keepWaiting
+    }
+
+    private func checkIdlePartitions() -> NextStep {
+        let added = parked.count..<client.appendChangedIdlePartitions()
+        hasAppendedPartitions = hasAppendedPartitions || !added.isEmpty
+        parked.extend(to: added.upperBound)
+        for index in added {
+            let step = check(index)
+            guard step == .keepWaiting else { return step }
+        }
+        if !watchIdlePartitions() { waker(for: nil)() }
+        return .keepWaiting
+    }
+
+    private func readOutdatedPartitions() {
+        let count = client.appendChangedIdlePartitions()
+        guard count == parked.count, !hasAppendedPartitions else {
+            return read(isFinalAttempt: false, afterAppend: true)
+        }
+        let outdated = parked.outdatedIndices()
+        let reader = reader(of: outdated.map { client.source(at: $0) })
+        guard let fresh = reader.read(.memoryOnlyAfterAppend, scratch: context.headerScratch) else {
+            return read(isFinalAttempt: false, afterAppend: true)
+        }
+        prefetch(after: fresh)
+        finishOrPark(parked.results(replacing: outdated, with: fresh, limit: limit), isFinalAttempt: false)
     }
 
     private func finishOrPark(_ results: [PartitionRead], isFinalAttempt: Bool) {
@@ -177,37 +263,59 @@ package final class ReadOperation {
     /// watched.
     private func watch(_ results: [PartitionRead], defersHighWatermark: Bool, watchesBucket: Bool) {
         stopWatching()
+        guard watchIdlePartitions() else { return waker(for: nil)() }
+        parked.extend(to: results.count)
+        // Any wakeup completes a follower's usual fetch, so it has nothing to gain.
+        keepsResults =
+            results.count > 1 && (limit != .logEnd || minBytes > 1) && !defersHighWatermark
+            && !results.indices.contains { results[$0].isFromBucket }
+        for index in results.indices where watchesBucket || !results[index].isFromBucket {
+            let isWatched = watch(results[index], at: index, defersHighWatermark: defersHighWatermark)
+            guard !isWatched else { continue }
+            waker(for: index)()
+            // That wakeup reads all partitions, so the others need no watchers.
+            guard keepsResults else { return stopWatching() }
+        }
+    }
+
+    /// Returns false if the partition has grown since the read, or its remote records have been downloaded.
+    private func watch(_ result: PartitionRead, at index: Int, defersHighWatermark: Bool) -> Bool {
+        guard let replica = result.replica else { return true }
+        let wake = waker(for: index)
+        let token =
+            if let follower = result.followerState {
+                replica.watchForReplica(
+                    at: follower.logEnd, knowing: defersHighWatermark ? nil : follower.highWatermark, notify: wake)
+            } else {
+                replica.watch(above: result.highWatermark, notify: wake)
+            }
+        parked.set(result, token: token, at: index)
+        let awaited = result.pendingRemoteOffset
+        return token != nil && (awaited == .none || !replica.log.isLocallyAvailable(awaited))
+    }
+
+    /// Returns false if an idle partition has already changed.
+    private func watchIdlePartitions() -> Bool {
+        guard let idle = client.idlePartitions else { return true }
+        guard idle.watch(notify: waker(for: nil)) else { return false }
+        watchedIdlePartitions = idle
+        return true
+    }
+
+    /// Returns a function that schedules `wake(index)` from any thread.
+    private func waker(for index: Int?) -> @Sendable () -> Void {
         let operation = Confined(self, to: context.loop)
-        let wake: @Sendable () -> Void = {
+        return {
             operation.confinement.post {
                 let operation = operation.value
-                operation.caller.resumeWork { operation.read(isFinalAttempt: false, afterAppend: true) }
-            }
-        }
-        if let idle = client.idlePartitions {
-            guard idle.watch(notify: wake) else { return wake() }
-            watchedIdlePartitions = idle
-        }
-        for index in results.indices {
-            guard watchesBucket || !results[index].isFromBucket, let replica = results[index].replica else { continue }
-            let awaited = results[index].pendingRemoteOffset
-            let token =
-                results[index].followerState.map { follower in
-                    replica.watchForReplica(
-                        at: follower.logEnd, knowing: defersHighWatermark ? nil : follower.highWatermark, notify: wake)
-                } ?? replica.watch(above: results[index].highWatermark, notify: wake)
-            if let token { watches.append((replica, token)) }
-            guard token != nil, awaited == .none || !replica.log.isLocallyAvailable(awaited) else {
-                // Since the read, the partition has grown or its remote records have been downloaded.
-                stopWatching()
-                return wake()
+                operation.caller.resumeWork { operation.wake(index) }
             }
         }
     }
 
     private func stopWatching() {
-        for watch in watches { watch.partition.unwatch(watch.token) }
-        watches = []
+        keepsResults = false
+        parked.removeAll()
         if let idle = watchedIdlePartitions.take(), !client.isSuperseded { idle.unwatch() }
     }
 

@@ -1,5 +1,6 @@
-// Tests that a fetch waits until `min_bytes` are available across all its partitions.
+// Tests that a fetch waits until `min_bytes` are available across all its partitions, and how it is answered.
 
+import Basics
 import Bytes
 import KafkaProtocol
 import Testing
@@ -24,6 +25,35 @@ import Testing
                     }
                 }
             ]
+        }
+    }
+
+    @Test func `a response for several topics has the encoding that the schema defines`() throws {
+        try withBroker { broker in
+            let peer = try Peer(port: broker.port)
+            let records = try batch()
+            var request = FetchRequest { $0.replicaId = -1 }
+            for name in ["a", "b"] {
+                var topic = Self.fetch(name, Self.partitions, minBytes: 0).topics[0]
+                topic.topicId = try peer.create(name, on: [1], partitions: 3)
+                request.topics.append(topic)
+                _ = try peer.produce(records, to: name)
+            }
+            for version in FetchRequest.versions {
+                for isolationLevel: Int8 in [0, 1] {
+                    request.isolationLevel = isolationLevel
+                    let body = try peer.exchange(request, version: version).dropFirst(version >= 12 ? 5 : 4)
+                    let response = try FetchResponse(decoding: body, version: version)
+                    #expect(response.encoded(version: version) == body)
+                    #expect(response.responses.count == 2)
+                    for partitions in response.responses.map(\.partitions) {
+                        #expect(partitions.map(\.partitionIndex) == [0, 1, 2])
+                        #expect(partitions.map(\.records.count) == [records.count, 0, 0])
+                        #expect(partitions.map(\.lastStableOffset) == [3, 0, 0])
+                        #expect(partitions.allSatisfy { $0.abortedTransactions == (isolationLevel == 1 ? [] : nil) })
+                    }
+                }
+            }
         }
     }
 

@@ -29,6 +29,8 @@ final class FetchHandler: ReadClient {
     private var requested: RequestedPartitions
     /// The consumer's rack; empty if not specified.
     private let rack: String
+    /// Whether `appendChangedIdlePartitions` has left `partitions` out of order.
+    private var isOutOfOrder = false
 
     /// Fast path for single-partition requests, which avoids decoding into arrays. If a sessionless consumer finds
     /// records, it is served without allocating a handler or an operation. Returns false, without side effects, for
@@ -187,30 +189,47 @@ final class FetchHandler: ReadClient {
         if let session = incrementalSession, session.hasIdlePartitions, session.activateChanged(under: terms) {
             requested.partitions = session.activePartitions()
         }
-        let access = call.access
-        let partitions = partitions
-        let mayUseFollower = mayUseFollower
-        shard.counters.fetchPartitionChecks += partitions.count
-        return partitions.indices.map { index in
-            let key = partitions[index].key
-            let position = partitions[index].position
-            let topic = topic(key)
-            if let access, let name = usesTopicIds ? topic?.name : key.topicName,
-                !access.mayFetch(from: name, isFollower: follower != nil)
-            {
-                return .known(PartitionRead(.notAllowed))
-            }
-            if !followerErrors.isEmpty, let error = followerErrors[key] { return .known(PartitionRead(error)) }
-            let source = PartitionReader.Source(
-                key.partition, of: topic, position: position, mayUseFollower: mayUseFollower, rack: rack,
-                context: shard.context)
-            guard let follower, let topic, case .replica(let replica, _) = source,
-                isThrottled(follower, replica: replica, topic: topic)
-            else {
-                return source
-            }
-            return .known(throttledResult(replica, position: position))
+        if exchange(&isOutOfOrder, with: false), let session = incrementalSession {
+            requested.partitions = session.activePartitions()
         }
+        let access = call.access
+        shard.counters.fetchPartitionChecks += partitions.count
+        return partitions.indices.map { source(at: $0, access: access) }
+    }
+
+    func source(at index: Int) -> PartitionReader.Source {
+        shard.counters.fetchPartitionChecks += 1
+        return source(at: index, access: call.access)
+    }
+
+    func appendChangedIdlePartitions() -> Int {
+        if let session = incrementalSession, session.activateChanged(under: terms) {
+            requested.partitions += session.activatedPartitions(after: partitions.count)
+            isOutOfOrder = true
+        }
+        return partitions.count
+    }
+
+    @inline(__always)
+    private func source(at index: Int, access: ClientAccess?) -> PartitionReader.Source {
+        let key = requested.partitions[index].key
+        let position = requested.partitions[index].position
+        let topic = topic(key)
+        if let access, let name = usesTopicIds ? topic?.name : key.topicName,
+            !access.mayFetch(from: name, isFollower: follower != nil)
+        {
+            return .known(PartitionRead(.notAllowed))
+        }
+        if !followerErrors.isEmpty, let error = followerErrors[key] { return .known(PartitionRead(error)) }
+        let source = PartitionReader.Source(
+            key.partition, of: topic, position: position, mayUseFollower: mayUseFollower, rack: rack,
+            context: shard.context)
+        guard let follower, let topic, case .replica(let replica, _) = source,
+            isThrottled(follower, replica: replica, topic: topic)
+        else {
+            return source
+        }
+        return .known(throttledResult(replica, position: position))
     }
 
     // MARK: Response
@@ -247,21 +266,31 @@ final class FetchHandler: ReadClient {
     }
 
     private func respond(_ results: [PartitionRead], throttleTimeMs: Int32) {
-        var response = FetchResponse()
-        response.throttleTimeMs = throttleTimeMs
-        response.sessionId = requested.session?.id ?? 0
+        let sessionId = requested.session?.id ?? 0
         let partitions = partitions
+        var included: [Int] = []
+        included.reserveCapacity(results.count)
         for index in results.indices {
-            let key = partitions[index].key
-            let state = partitions[index].state
-            if mustInclude(results[index], sent: state) {
-                add(data(results[index], of: key.partition), of: key, to: &response)
+            guard let state = partitions[index].state else {
+                included.append(index)
+                continue
             }
-            guard let state else { continue }
+            if mustInclude(results[index], sent: state) { included.append(index) }
             state.record(results[index])
             makeIdleIfCaughtUp(partitions[index], result: results[index])
         }
         requested.session?.finishResponse()
+        if throttleTimeMs == 0, !call.hasRequestQuota, included.allSatisfy({ results[$0].isPlain }) {
+            return call.respond(
+                PlainFetchResponse(sessionId: sessionId, partitions: partitions, results: results, included: included))
+        }
+        var response = FetchResponse()
+        response.throttleTimeMs = throttleTimeMs
+        response.sessionId = sessionId
+        for index in included {
+            let key = partitions[index].key
+            add(data(results[index], of: key.partition), of: key, to: &response)
+        }
         if results.indices.contains(where: { results[$0].leader != nil }) { addLeaderEndpoints(&response) }
         call.respond(response)
     }

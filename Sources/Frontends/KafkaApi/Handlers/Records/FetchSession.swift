@@ -114,6 +114,11 @@ final class FetchSession {
         return active.map(RequestedPartition.init)
     }
 
+    /// The partitions that have become active since there were `count` active ones.
+    func activatedPartitions(after count: Int) -> [RequestedPartition] {
+        active.dropFirst(count).map(RequestedPartition.init)
+    }
+
     /// Activates the idle partitions that have changed, or all of them if `current` differs from the terms under which
     /// they were read. Returns whether there were any.
     @discardableResult

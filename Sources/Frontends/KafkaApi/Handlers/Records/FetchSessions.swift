@@ -61,6 +61,8 @@ struct FetchSessions {
     private static let evictionAge: Duration = .seconds(120)
 
     private var sessions: [Int32: FetchSession] = [:]
+    /// The sessions as they were at one time, least recently used last. Entries that are outdated are skipped.
+    private var evictionOrder: [(lastUsed: Instant, id: Int32)] = []
     private let max: Int
 
     init(max: Int) { self.max = max }
@@ -99,16 +101,22 @@ struct FetchSessions {
 
     mutating func close(_ id: Int32) { sessions.removeValue(forKey: id)?.close() }
 
+    /// A client without a session asks for one with every fetch, so a refusal must not scan the cache.
+    private mutating func evictableSession(forFollower: Bool, now: Instant) -> FetchSession? {
+        while let last = evictionOrder.last, sessions[last.id]?.lastUsed != last.lastUsed { evictionOrder.removeLast() }
+        if evictionOrder.isEmpty { evictionOrder = sessions.values.map { ($0.lastUsed, $0.id) }.sorted { $0 > $1 } }
+        if let last = evictionOrder.last, now - last.lastUsed > FetchSessions.evictionAge { return sessions[last.id] }
+        guard forFollower else { return nil }
+        return sessions.values.filter { !$0.isFollower }.min { ($0.lastUsed, $0.id) < ($1.lastUsed, $1.id) }
+    }
+
     /// Returns a new session, or nil if the cache is full.
     private mutating func open(
         isFollower: Bool, usesTopicIds: Bool, now: Instant, random: any RandomSource
     ) -> FetchSession? {
         guard max > 0 else { return nil }
         if sessions.count >= max {
-            let candidates = sessions.values.filter { session in
-                now - session.lastUsed > FetchSessions.evictionAge || (isFollower && !session.isFollower)
-            }
-            guard let oldest = candidates.min(by: { ($0.lastUsed, $0.id) < ($1.lastUsed, $1.id) }) else { return nil }
+            guard let oldest = evictableSession(forFollower: isFollower, now: now) else { return nil }
             close(oldest.id)
         }
         while true {
