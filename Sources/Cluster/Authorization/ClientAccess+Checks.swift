@@ -10,6 +10,11 @@ extension ClientAccess {
             || allows(.delete, type: .topic, name: topic, isListing: true)
     }
 
+    /// The client's authorized operations on a topic, as a bit set. Not audited.
+    package func authorizedOperations(onTopic name: String) -> Int32 {
+        authorizedOperations(Resource(.topic, name: name))
+    }
+
     /// Whether the client has CLUSTER_ACTION. Not audited.
     package var mayActAsBroker: Bool { allows(.clusterAction, resource: .cluster, isListing: true) }
 

@@ -128,6 +128,11 @@ package final class ClientAccess {
         authorizer.authorizeByResourceType(principal, from: address, operation: operation, type: type)
     }
 
+    /// Whether the client may describe each of the topics. Not audited.
+    package func mayList(sortedTopics names: [String]) -> [Bool] {
+        authorizer.authorizeEach(principal, from: address, operation: .describe, type: .topic, sortedNames: names)
+    }
+
     /// The client's authorized operations on the resource, as a bit set of operation codes (KIP-430).
     func authorizedOperations(_ resource: Resource) -> Int32 {
         resource.type.operations.reduce(0) { bits, operation in

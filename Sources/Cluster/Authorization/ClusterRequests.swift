@@ -40,12 +40,13 @@ extension PushTelemetryRequest: UnrestrictedRequest {}
 
 // MARK: Topics
 
+/// The handler encodes the topics itself, so it also filters a listing and the topics' authorized operations.
 extension MetadataRequest: AuthorizableRequest {
     package mutating func restrict(to access: ClientAccess, form: AuthorizationContext) -> AuthorizationOutcome<
         MetadataResponse
     > {
-        let isListing = topics == nil || (form.version == 0 && topics?.isEmpty ?? true)
-        let requestedNames = Set((topics ?? []).compactMap(\.name))
+        // Afterward, an empty list means that every topic was denied, even in version 0.
+        if form.version == 0, topics?.isEmpty == true { topics = nil }
         let mayCreate =
             !access.autoCreatesTopics || !(allowAutoTopicCreation || form.version < 4)
             || access.allows(.create, resource: .cluster, isListing: true)
@@ -59,15 +60,6 @@ extension MetadataRequest: AuthorizableRequest {
                 return access.allows(.create, type: .topic, name: name)
             } ?? []
         return .filtered { response in
-            response.topics.removeAll { topic in
-                guard isListing else { return form.version == 0 && !requestedNames.contains(topic.name ?? "") }
-                return !access.allows(.describe, type: .topic, name: topic.name ?? "", isListing: true)
-            }
-            for index in response.topics.indices {
-                access.maskOperations(
-                    &response.topics[index].topicAuthorizedOperations,
-                    resource: Resource(.topic, name: response.topics[index].name ?? ""))
-            }
             response.topics += denied.map { topic in
                 MetadataResponse.MetadataResponseTopic {
                     $0.errorCode = .topicAuthorizationFailed

@@ -179,6 +179,18 @@ package final class Call: Caller {
             with: response.frame(version: version, correlationId: context.correlationId, spare: &shard.spareBuffer))
     }
 
+    /// Like `respond`, for a Metadata response whose topics are already encoded.
+    func respond(_ response: MetadataResponse, topics: EncodedTopics) {
+        guard complete() else { return }
+        let delay = hasRequestQuota ? recordTime(stopWork()) : .zero
+        var response = addingAuthorizationErrors(response)
+        response.throttleTimeMs = Int32(clamping: delay.wholeMilliseconds)
+        let frame = response.frame(inserting: topics, version: version, correlationId: context.correlationId)
+        recordErrors(frame.errorCodes)
+        session.complete(self, with: frame.chunks)
+        mute(for: delay)
+    }
+
     /// Sends `response`, then closes the connection once all responses are flushed.
     func respondAndClose(_ response: some ResponseMessage) {
         respond(response)
@@ -188,9 +200,13 @@ package final class Call: Caller {
     private func frame(_ response: some ResponseMessage, version: Int16) -> [Outgoing] {
         let frame = addingAuthorizationErrors(response).frameWithErrors(
             version: version, correlationId: context.correlationId)
-        for code in frame.errorCodes { shard.counters.count(ErrorCode(rawValue: code), of: context.apiKey) }
-        if !frame.errorCodes.isEmpty { logFailure(frame.errorCodes) }
+        recordErrors(frame.errorCodes)
         return frame.chunks
+    }
+
+    private func recordErrors(_ codes: [Int16]) {
+        for code in codes { shard.counters.count(ErrorCode(rawValue: code), of: context.apiKey) }
+        if !codes.isEmpty { logFailure(codes) }
     }
 
     /// Logs only error codes, because a response's messages may quote values from the request.

@@ -14,6 +14,7 @@ package final class TopicView: Sendable {
     package let replicas: [Int32: Partition]
     /// The partitions that are assigned to this node, but whose directories are not synced yet.
     private let beingCreated: Set<Int32>
+    let metadataCache = TopicMetadataCache()
 
     package init(
         image: TopicImage, configuration: TopicConfiguration, replicas: [Int32: Partition],
@@ -53,6 +54,7 @@ package final class ClusterView: Sendable {
     package let changes: ImageChanges
     /// The value that `ReplicaService.FrontendIndexer` has derived from this view.
     package let frontendState: (any Sendable)?
+    let listingCache: TopicListingCache
 
     init(
         image: ClusterImage, after previous: ClusterView? = nil, byId: SharedDictionary<Uuid, TopicView> = [:],
@@ -65,6 +67,7 @@ package final class ClusterView: Sendable {
         self.byId = byId
         self.changedTopicIds = changedTopicIds
         frontendState = nil
+        listingCache = TopicListingCache(after: previous?.listingCache)
     }
 
     init(_ view: ClusterView, frontendState: (any Sendable)?) {
@@ -75,6 +78,7 @@ package final class ClusterView: Sendable {
         byId = view.byId
         changedTopicIds = view.changedTopicIds
         self.frontendState = frontendState
+        listingCache = view.listingCache
     }
 
     package func topic(_ name: String) -> TopicView? { image.topicIds[name].flatMap { byId[$0] } }

@@ -3,6 +3,7 @@
 // the topic as unknown if creation fails. The reported controller is a live broker, because every broker forwards to
 // the active controller.
 
+import Authorization
 import Basics
 import ClusterImage
 import Configuration
@@ -16,7 +17,7 @@ enum MetadataHandler {
     static func handle(_ request: MetadataRequest, call: Call) {
         guard !isFencedWithStalledDisk(call) else { return call.closeConnection("fenced while a disk is stalled") }
         let missing = topicsToAutoCreate(request, call: call)
-        guard !missing.isEmpty else { return call.respond(response(request, call: call)) }
+        guard !missing.isEmpty else { return respond(to: request, call: call) }
         let configuration = call.shard.node.configuration
         let creation = CreateTopicsRequest {
             $0.topics = missing.map { CreateTopicsRequest.CreatableTopic(automatic: $0, on: configuration) }
@@ -25,7 +26,7 @@ enum MetadataHandler {
         // retries.
         let client = RequestingClient(parking: call, version: CreateTopicsRequest.versions.upperBound)
         call.shard.node.sendToController(creation, of: client, timeout: .seconds(10), on: call.loop) { _ in
-            call.respond(response(request, call: call))
+            respond(to: request, call: call)
         }
     }
 
@@ -54,9 +55,9 @@ enum MetadataHandler {
         return missing.count <= Controller.maxPartitionsPerRequest ? missing : []
     }
 
-    private static func response(_ request: MetadataRequest, call: Call) -> MetadataResponse {
+    private static func respond(to request: MetadataRequest, call: Call) {
         let view = call.shard.view
-        return MetadataResponse {
+        let response = MetadataResponse {
             $0.clusterId = view.image.clusterId
             $0.controllerId = view.advertisedController(for: call.shard.node.nodeId).rawValue
             for broker in view.liveBrokers {
@@ -69,70 +70,67 @@ enum MetadataHandler {
                         $0.rack = broker.rack
                     })
             }
-            $0.topics = topics(request, call: call)
             $0.clusterAuthorizedOperations =
                 request.includeClusterAuthorizedOperations ? AuthorizedOperations.cluster : Int32.min
         }
+        call.respond(response, topics: topics(request, call: call))
     }
 
-    private static func topics(_ request: MetadataRequest, call: Call) -> [MetadataResponse.MetadataResponseTopic] {
-        let view = call.shard.view
-        guard let requested = request.topics, call.version > 0 || !requested.isEmpty else {
-            return view.byId.values.sorted { $0.name < $1.name }.map { topic($0, request: request, call: call) }
+    private static func topics(_ request: MetadataRequest, call: Call) -> EncodedTopics {
+        // In version 0 an empty list means all topics, unless authorization has emptied it.
+        guard let requested = request.topics, call.version > 0 || !requested.isEmpty || call.access != nil else {
+            return allTopics(request, call: call)
         }
+        let view = call.shard.view
         // As in Kafka, a duplicate topic is described once. Otherwise a small request could produce an unbounded
         // response.
         var names: Set<String> = []
         var ids: Set<Uuid> = []
-        return requested.compactMap { entry in
+        let topics = requested.compactMap { entry -> EncodedTopics? in
             let name = entry.name ?? ""
             guard entry.topicId == .zero ? names.insert(name).inserted : ids.insert(entry.topicId).inserted else {
                 return nil
             }
-            if entry.topicId != .zero {
-                guard let found = view.topic(entry.topicId) else {
-                    return unknown(nil, id: entry.topicId, code: .unknownTopicId)
-                }
-                return topic(found, request: request, call: call)
+            guard let found = entry.topicId == .zero ? view.topic(name) : view.topic(entry.topicId) else {
+                return EncodedTopics(unknown(name, id: entry.topicId), version: call.version)
             }
-            if let found = view.topic(name) { return topic(found, request: request, call: call) }
-            let isLegal = TopicName.validationError(for: name) == nil
-            return unknown(name, id: .zero, code: isLegal ? .unknownTopicOrPartition : .invalidTopicException)
+            let topic = view.metadata(of: found, version: call.version)
+            return request.includeTopicAuthorizedOperations
+                ? withOperations(topic, name: found.name, call: call) : topic
         }
+        return topics.count == 1 ? topics[0] : EncodedTopics(joining: topics)
     }
 
-    private static func unknown(
-        _ name: String?, id: Uuid, code: ErrorCode
-    ) -> MetadataResponse.MetadataResponseTopic {
+    /// The topics that the client may describe.
+    private static func allTopics(_ request: MetadataRequest, call: Call) -> EncodedTopics {
+        let listing = call.shard.view.listing(version: call.version)
+        let isVisible = call.access?.mayList(sortedTopics: listing.names)
+        guard request.includeTopicAuthorizedOperations || isVisible?.contains(false) ?? false else {
+            return listing.joined
+        }
+        let topics = listing.topics.indices.filter { isVisible?[$0] ?? true }.map { index in
+            request.includeTopicAuthorizedOperations
+                ? withOperations(listing.topics[index], name: listing.names[index], call: call) : listing.topics[index]
+        }
+        return EncodedTopics(joining: topics)
+    }
+
+    private static func withOperations(_ topic: EncodedTopics, name: String, call: Call) -> EncodedTopics {
+        let allowed = call.access?.authorizedOperations(onTopic: name) ?? ~0
+        return EncodedTopics(topic, authorizedOperations: AuthorizedOperations.topic & allowed, version: call.version)
+    }
+
+    private static func unknown(_ name: String, id: Uuid) -> MetadataResponse.MetadataResponseTopic {
         MetadataResponse.MetadataResponseTopic {
-            $0.errorCode = code
-            $0.name = name
             $0.topicId = id
-            $0.isInternal = name.map(TopicName.isInternal) ?? false
-        }
-    }
-
-    private static func topic(
-        _ topic: TopicView, request: MetadataRequest, call: Call
-    ) -> MetadataResponse.MetadataResponseTopic {
-        let image = call.shard.view.image
-        return MetadataResponse.MetadataResponseTopic {
-            $0.name = topic.name
-            $0.topicId = topic.id
-            $0.isInternal = TopicName.isInternal(topic.name)
-            $0.topicAuthorizedOperations =
-                request.includeTopicAuthorizedOperations ? AuthorizedOperations.topic : Int32.min
-            $0.partitions = topic.image.sortedPartitions.map { index, partition in
-                let hasLeader = image.isUnfenced(partition.leader)
-                return MetadataResponse.MetadataResponsePartition {
-                    $0.errorCode = hasLeader ? .none : .leaderNotAvailable
-                    $0.partitionIndex = index
-                    $0.leaderId = hasLeader ? partition.leader.rawValue : -1
-                    $0.leaderEpoch = partition.leaderEpoch.rawValue
-                    $0.replicaNodes = partition.replicas.map(\.rawValue)
-                    $0.isrNodes = partition.inSync.map(\.rawValue)
-                    $0.offlineReplicas = image.offlineReplicas(of: partition).map(\.rawValue)
-                }
+            if id == .zero {
+                let isLegal = TopicName.validationError(for: name) == nil
+                $0.errorCode = isLegal ? .unknownTopicOrPartition : .invalidTopicException
+                $0.name = name
+                $0.isInternal = TopicName.isInternal(name)
+            } else {
+                $0.errorCode = .unknownTopicId
+                $0.name = nil
             }
         }
     }
