@@ -52,7 +52,11 @@ private func request(_ names: [String]?, withOperations: Bool = false) -> Metada
             try peer.create("b")
             try peer.create("d")
             #expect(try listing() == ["b 1", "d 1"])
-            _ = try peer.call(DeleteTopicsRequest { ($0.topicNames, $0.timeoutMs) = (["d"], 60_000) }, version: 4)
+            let deletion = DeleteTopicsRequest {
+                $0.topicNames = ["d"]
+                $0.timeoutMs = 60_000
+            }
+            _ = try peer.call(deletion, version: 4)
             try peer.create("a")
             #expect(try listing() == ["a 1", "b 1"])
             let growth = CreatePartitionsRequest {
@@ -81,8 +85,8 @@ private func request(_ names: [String]?, withOperations: Bool = false) -> Metada
                 // The response waits until this broker has applied all earlier metadata.
                 barrierCount += 1
                 _ = try peer.create("u\(barrierCount)", on: [1])
-                return try [nil, ["t"]].map {
-                    try peer.call(request($0), version: 12).topics[0].partitions[0].offlineReplicas
+                return try [request(nil), request(["t"])].map {
+                    try peer.call($0, version: 12).topics[0].partitions[0].offlineReplicas
                 }
             }
             #expect(try offlineReplicas(afterFencing: false) == [[], []])

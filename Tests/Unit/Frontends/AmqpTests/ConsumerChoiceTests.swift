@@ -56,8 +56,8 @@ extension QueueHarness {
                 continue
             }
             let best = workers.filter { $0.message == nil }.map(\.priority).max()
-            var worker = workers.remove(
-                at: try #require(workers.firstIndex { $0.message == nil && $0.priority == best }))
+            let next = workers.firstIndex { $0.message == nil && $0.priority == best }
+            var worker = workers.remove(at: try #require(next))
             #expect(queue.publish() == ["confirm", "deliver \(nextId) to \(worker.node)"])
             worker.message = nextId
             workers.append(worker)

@@ -29,21 +29,27 @@ private let anna = Principal(user: "anna")
         func pick<Value>(_ values: [Value]) -> Value { values[Int.random(in: values.indices, using: &random)] }
         let topics = ["a", "a.", "a.a", "a.b", "aa", "ab", "b", "b.a", "ba", "c", "c.a", "cc"]
         let principals = [anna, Principal(user: "bob"), AclBinding.wildcardPrincipal]
-        let rules = (0..<12).map { _ in
-            AclBinding(
-                pick([.allow, .allow, .deny]), principal: pick(principals),
-                operation: pick([.all, .read, .describe, .create]),
-                type: pick([.topic, .topic, .group]), name: pick(topics + ["*", "d"]),
-                pattern: pick(PatternType.allCases),
-                host: pick(["*", "*", "10.0.0.1"]))
+        let operations: [AclOperation] = [.all, .read, .describe, .create]
+        let names = topics + ["*", "d"]
+        var rules: [AclBinding] = []
+        for number in 0..<12 {
+            let permission: Permission = number % 3 == 0 ? .deny : .allow
+            let type: ResourceType = number % 4 == 1 ? .group : .topic
+            let host = pick(["*", "*", "10.0.0.1"])
+            rules.append(
+                AclBinding(
+                    permission, principal: pick(principals), operation: pick(operations), type: type, name: pick(names),
+                    pattern: pick(PatternType.allCases), host: host))
         }
         var index = AclIndex(rules)
         index.remove(Uuid(high: 0, low: 0))
         for _ in 0..<20 {
-            let filter = AclFilter(
-                type: pick([nil, .topic]), name: pick([nil, "*", pick(topics)]),
-                pattern: pick([.any, .covering, .exactly(.prefixed)]), principal: pick([nil, pick(principals)]),
-                operation: pick([nil, .read]))
+            var filter = AclFilter()
+            filter.pattern = pick([AclFilter.Pattern.any, .covering, .exactly(.prefixed)])
+            if Bool.random(using: &random) { filter.type = .topic }
+            if Bool.random(using: &random) { filter.name = pick(names) }
+            if Bool.random(using: &random) { filter.principal = pick(principals) }
+            if Bool.random(using: &random) { filter.operation = .read }
             let expected = index.byId.filter { filter.matches($0.value) }.map(\.key)
             #expect(index.matching(filter).map(\.id).sorted() == expected.sorted())
         }
