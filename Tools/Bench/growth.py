@@ -6,11 +6,15 @@ import os
 import statistics
 import time
 
+import growth_fetch
+import growth_index
+import growth_replicas
+import growth_state
 import log
 import measuring
 from growth_case import Case
 
-CASES: list[Case] = []
+CASES: list[Case] = [*growth_index.CASES, *growth_replicas.CASES, *growth_fetch.CASES, *growth_state.CASES]
 # The time after which a case starts no further round.
 CASE_SECONDS = 20
 

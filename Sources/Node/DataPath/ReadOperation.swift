@@ -138,7 +138,9 @@ package final class ReadOperation {
 
     private func prefetch(after results: [PartitionRead]) {
         for index in results.indices {
-            if let ahead = results[index].readAhead { context.node.environment.pool(for: .reads).run { ahead.prefetch() } }
+            if let ahead = results[index].readAhead {
+                context.node.environment.pool(for: .reads).run { ahead.prefetch() }
+            }
         }
     }
 

@@ -164,8 +164,8 @@ extension BrokerKeys {
     package static let memoryBudgetBytes = Setting<Int>(
         "martlet.memory.budget.bytes", kind: .long, default: "0", range: .atLeast(0),
         summary: """
-            Memory for queues, delayed delivery, deduplication and the management API; 0 is 3/8 of the memory that \
-            partition replicas leave.
+            Memory for queues, delayed delivery, deduplication, producer state and the management API; 0 is 3/8 of \
+            the memory that partition replicas leave.
             """)
     package static let amqpQueuesMaxBytes = Setting<Int>(
         "martlet.amqp.queues.max.bytes", kind: .long, default: "0", range: .atLeast(0),

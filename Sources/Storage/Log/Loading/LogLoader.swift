@@ -389,7 +389,9 @@ package struct LogLoader {
             let bytes = try CheckpointFile.content(
                 directory + "/" + RecoveryCheckpoint.fileName, fileSystem: fileSystem)
         else { return nil }
-        guard let checkpoint = try? RecoveryCheckpoint(decoding: bytes, limit: producerLimit), checkpoint.tail.segmentBase <= base else {
+        guard let checkpoint = try? RecoveryCheckpoint(decoding: bytes, limit: producerLimit),
+            checkpoint.tail.segmentBase <= base
+        else {
             try remove(RecoveryCheckpoint.fileName)
             return nil
         }
