@@ -93,6 +93,8 @@ private func request(_ names: [String]?, withOperations: Bool = false) -> Metada
             #expect(try offlineReplicas(afterFencing: true) == [[9], [9]])
             // Unfencing a follower changes no partition.
             #expect(try offlineReplicas(afterFencing: false) == [[], []])
+            // Otherwise the graceful shutdown would wait for the simulated broker.
+            try broker.brokerHeartbeat(9, isFencing: true)
         }
     }
 
