@@ -3,9 +3,12 @@
 /// Padded Base64 with the standard alphabet (RFC 4648).
 package enum Base64 {
     private static let alphabet = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
+    /// The value of each character, indexed by its code.
+    private static let values: [Int?] = (UInt8.min...UInt8.max).map { alphabet.firstIndex(of: $0) }
 
     package static func encode(_ bytes: [UInt8]) -> String {
         var text: [UInt8] = []
+        text.reserveCapacity((bytes.count + 2) / 3 * 4)
         var index = 0
         while index < bytes.count {
             let rest = min(3, bytes.count - index)
@@ -27,13 +30,16 @@ package enum Base64 {
         guard text.count % 4 == 0 else { return nil }
         let padding = text.suffix(2).filter { $0 == UInt8(ascii: "=") }.count
         var bytes: [UInt8] = []
+        bytes.reserveCapacity(text.count / 4 * 3)
         var group: UInt32 = 0
         for (index, character) in text.enumerated() {
             let isPadding = index >= text.count - padding
-            guard let value = isPadding ? 0 : alphabet.firstIndex(of: character) else { return nil }
+            guard let value = isPadding ? 0 : values[Int(character)] else { return nil }
             group = group << 6 | UInt32(truncatingIfNeeded: value)
             guard index % 4 == 3 else { continue }
-            bytes += [16, 8, 0].map { UInt8(truncatingIfNeeded: group >> $0) }
+            for shift in stride(from: 16, through: 0, by: -8) {
+                bytes.append(UInt8(truncatingIfNeeded: group >> shift))
+            }
             group = 0
         }
         return Array(bytes.dropLast(padding))

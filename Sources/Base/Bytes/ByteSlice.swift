@@ -100,6 +100,21 @@ package struct ByteSlice: Sendable {
         unsafe withUnsafeBytes { unsafe String(validating: $0, as: UTF8.self) }
     }
 
+    /// Whether the bytes are valid UTF-8. Checks ASCII text eight bytes at a time, without a copy.
+    package var isValidUtf8: Bool {
+        var bits: UInt64 = 0
+        var position = 0
+        while position + 8 <= count {
+            bits |= load(UInt64.self, at: position)
+            position += 8
+        }
+        while position < count {
+            bits |= UInt64(self[position])
+            position += 1
+        }
+        return bits & 0x8080_8080_8080_8080 == 0 || validString != nil
+    }
+
     /// The bytes as text, with U+FFFD for invalid sequences.
     package var string: String {
         unsafe withUnsafeBytes { unsafe String(decoding: $0, as: UTF8.self) }

@@ -150,6 +150,17 @@ package struct ByteWriter: ~Copyable {
         used += length
     }
 
+    /// Writes the decimal digits of `value`, with a minus sign if it is negative.
+    package mutating func writeDecimal(_ value: Int64) {
+        if value < 0 { writeInteger(UInt8(ascii: "-")) }
+        writeDigits(value.magnitude)
+    }
+
+    private mutating func writeDigits(_ value: UInt64) {
+        if value >= 10 { writeDigits(value / 10) }
+        writeInteger(UInt8(ascii: "0") + UInt8(truncatingIfNeeded: value % 10))
+    }
+
     /// Appends `slice` without a copy if it is large.
     package mutating func splice(_ slice: ByteSlice) {
         if slice.count <= ByteWriter.maxCopiedSplice { return write(slice) }

@@ -38,9 +38,9 @@ package struct JsonReader {
         while let byte = next, byte == 0x20 || byte == 0x09 || byte == 0x0a || byte == 0x0d { position += 1 }
     }
 
-    private mutating func expect(_ character: Character) throws(JsonError) {
+    private mutating func expect(_ character: Unicode.Scalar) throws(JsonError) {
         skipSpace()
-        guard next == character.asciiValue else { throw failure("'\(character)' is missing") }
+        guard next == UInt8(ascii: character) else { throw failure("'\(character)' is missing") }
         position += 1
     }
 
@@ -147,7 +147,13 @@ package struct JsonReader {
 
     private mutating func string() throws(JsonError) -> String {
         try expect("\"")
-        var text: [UInt8] = []
+        let plain = bytes[position..<JsonText.endOfPlainRun(in: bytes, from: position)]
+        position += plain.count
+        if next == UInt8(ascii: "\""), let string = plain.validString {
+            position += 1
+            return string
+        }
+        var text = plain.array
         while let byte = next {
             position += 1
             switch byte {
