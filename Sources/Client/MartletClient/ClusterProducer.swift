@@ -61,10 +61,12 @@ public struct ProducerOptions: Sendable {
     public var compression = Compression.none
     /// The maximum batch size before compression.
     public var batchBytes = 256 << 10
-    /// How long a partial batch waits for more records.
-    public var linger = Duration.milliseconds(5)
+    /// How long a partial batch waits for more records. Unless you set this, a batch waits only while an earlier
+    /// request to its broker is in flight, so a task that awaits each `send` is not delayed.
+    public var linger = Duration.milliseconds(5) { didSet { hasExplicitLinger = true } }
     /// Time after which `send` fails if the record is not stored.
     public var deliveryTimeout = Duration.seconds(120)
+    private var hasExplicitLinger = false
 
     public init() {}
 
@@ -74,6 +76,7 @@ public struct ProducerOptions: Sendable {
         settings.compression = CompressionType(rawValue: compression.rawValue) ?? .none
         settings.batchBytes = batchBytes
         settings.linger = linger
+        settings.lingersOnlyWhileBusy = !hasExplicitLinger
         settings.deliveryTimeout = deliveryTimeout
         return settings
     }

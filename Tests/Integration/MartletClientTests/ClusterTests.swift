@@ -25,6 +25,20 @@ import Testing
         #expect(last.headers.map(\.name) == ["a", "a"] && last.headers.map(\.value) == [[1], nil])
     }
 
+    @Test func `an explicit linger time applies to an idle producer`() async throws {
+        let harness = try await ClientHarness(partitions: 1)
+        var options = ProducerOptions()
+        options.linger = .seconds(3600)
+        let producer = await harness.cluster.producer(options)
+        let lingering = Task { try await producer.send(OutgoingRecord(text: "late"), to: "t") }
+        try await harness.write(0..<1)
+        try await harness.write(1..<2)
+        // A flush has no effect until the task's record has reached the producer.
+        let flushing = Task { while !Task.isCancelled { await producer.flush() } }
+        defer { flushing.cancel() }
+        #expect(try await lingering.value.offset == 2)
+    }
+
     @Test func `many tasks share one producer`() async throws {
         let harness = try await ClientHarness(partitions: 3)
         let producer = await harness.cluster.producer()

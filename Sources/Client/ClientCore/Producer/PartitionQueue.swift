@@ -81,6 +81,8 @@ final class OpenBatch {
 final class PartitionQueue {
     let partition: TopicPartition
     var open: OpenBatch?
+    /// The size of the most recently closed batch, before compression.
+    var lastBatchBytes = 0
     /// Sorted by `number`.
     private(set) var closed: [ClosedBatch] = []
     var inFlight = 0

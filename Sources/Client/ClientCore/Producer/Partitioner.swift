@@ -1,6 +1,7 @@
 // Chooses a partition for each record. Keyed records are hashed as in Kafka's Java client. Records without a key stick
 // to one partition until a batch is full (KIP-480), which keeps batches large at low throughput.
 
+import Basics
 package import Bytes
 
 /// Computes the partition of a key.
@@ -38,21 +39,34 @@ package enum Partitioner {
     }
 }
 
-/// The sticky partition for records without a key. Switches to a random other partition when a batch is closed.
+/// The sticky partition for records without a key. Switches to a random other partition when a batch is closed. Only
+/// `update` depends on the number of partitions.
 struct StickyPartition {
-    private(set) var current: Int32?
+    /// The partitions that have a leader, or all partitions if none has.
+    private var candidates: [Int32] = []
+    /// The position of the current partition in `candidates`.
+    private var index: Int?
 
-    /// Returns the current partition, or a new one from `candidates`.
-    mutating func choose(_ candidates: [Int32], random: inout some RandomNumberGenerator) -> Int32 {
-        if let current, candidates.contains(current) { return current }
-        let chosen = candidates.randomElement(using: &random) ?? 0
-        current = chosen
-        return chosen
+    var current: Int32? { index.map { candidates[$0] } }
+
+    /// Applies new metadata. Keeps the current partition if it is still a candidate.
+    mutating func update(_ partitions: [PartitionInfo]) {
+        let previous = current
+        candidates = partitions.filter { $0.leader != .none }.map(\.partition)
+        if candidates.isEmpty { candidates = partitions.map(\.partition) }
+        index = previous.flatMap { candidates.firstIndex(of: $0) }
+    }
+
+    /// Returns the current partition, and chooses one if there is none.
+    mutating func choose(random: inout some RandomNumberGenerator) -> Int32 {
+        if index == nil { index = candidates.indices.randomElement(using: &random) }
+        return current ?? 0
     }
 
     /// Changes to another partition, if there is one.
-    mutating func switchPartition(_ candidates: [Int32], random: inout some RandomNumberGenerator) {
-        let others = candidates.filter { $0 != current }
-        current = others.randomElement(using: &random) ?? current
+    mutating func switchPartition(random: inout some RandomNumberGenerator) {
+        guard let index, candidates.count > 1 else { return }
+        let other = Int.random(in: 0..<candidates.count - 1, using: &random)
+        self.index = other < index ? other : other + 1
     }
 }

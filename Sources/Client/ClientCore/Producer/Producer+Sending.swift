@@ -55,12 +55,18 @@ extension Producer {
 
     private func closeIfDue(_ queue: PartitionQueue, now: Instant, wakeAt: inout Instant) {
         guard let open = queue.open else { return }
-        let due = open.openedAt + settings.linger
-        if isFlushing || open.builder.byteCount >= batchBytes(of: queue) || (due <= now && queue.closed.isEmpty) {
+        let due = open.openedAt + (isBulkLoad ? settings.bulkLinger ?? settings.linger : settings.linger)
+        if isFlushing || open.builder.byteCount >= batchBytes(of: queue) { return close(queue) }
+        guard queue.closed.isEmpty else { return }
+        if due <= now || (settings.lingersOnlyWhileBusy && hasIdleLeader(queue)) {
             close(queue)
-        } else if queue.closed.isEmpty {
+        } else {
             wakeAt = min(wakeAt, due)
         }
+    }
+
+    private func hasIdleLeader(_ queue: PartitionQueue) -> Bool {
+        client.metadata.leader(of: queue.partition).map { inFlight[$0, default: 0] == 0 } ?? false
     }
 
     private func maySend(_ queue: PartitionQueue, now: Instant, wakeAt: inout Instant) -> Bool {

@@ -1,7 +1,7 @@
 // The producer accumulates records into per-partition batches, sends them, and reports each record's result.
 //
 // After `send`, a record waits for topic metadata and is then appended to its partition's open batch. The batch closes
-// when it is full or `linger` expires, and is sent in a Produce request, with backoff between retries. The record
+// when it is full or stops lingering, and is sent in a Produce request, with backoff between retries. The record
 // occupies buffer memory until its result is reported.
 //
 // Owner: the client's event loop.
@@ -50,6 +50,8 @@ package final class Producer {
     var inFlight: [NodeId: Int] = [:]
     var isDrainScheduled = false
     var isFlushing = false
+    /// Whether the latest `send` had enough records for `ProducerSettings.bulkLinger` to apply.
+    private(set) var isBulkLoad = false
     /// Fires when a batch is due, or can be sent again.
     private(set) lazy var timer = EarliestTimer(on: loop) { [weak self] in self?.scheduleDrain() }
     var random: RandomSourceGenerator
@@ -83,10 +85,12 @@ package final class Producer {
         guard !isFull else {
             return loop.runNext { for _ in records { report?(.failure(.bufferFull)) } }
         }
+        isBulkLoad = records.count >= 100
+        let awaitsMetadata = topic.info == nil || !topic.recordsAwaitingMetadata.isEmpty
         for record in records {
             let reservedBytes = record.reservedBytes
             bufferedBytes += reservedBytes
-            if topic.info == nil || !topic.recordsAwaitingMetadata.isEmpty {
+            if awaitsMetadata {
                 topic.recordsAwaitingMetadata.append((record, reservedBytes, report))
             } else {
                 appendToBatch(record, reservedBytes: reservedBytes, topic: topic, now: now, report: report)
@@ -143,6 +147,7 @@ package final class Producer {
 
     func updateTopic(_ topic: Topic, info: TopicInfo) {
         topic.info = info
+        topic.sticky.update(info.partitions)
         while topic.queues.count < info.partitions.count {
             topic.queues.append(PartitionQueue(TopicPartition(topic.name, Int32(clamping: topic.queues.count))))
         }
@@ -163,25 +168,30 @@ package final class Producer {
             }
             return releaseMemory(reservedBytes) { report?(.failure(.invalid(reason))) }
         }
-        let queue = topic.queues[Int(number)]
-        if let open = queue.open, open.recordCount > 0,
-            open.builder.byteCount + reservedBytes > topic.batchBytes || open.recordCount >= settings.batchRecords
-        {
+        openBatch(of: topic.queues[Int(number)], topic: topic, fitting: reservedBytes)
+            .append(record, reservedBytes: reservedBytes, now: now, callback: report)
+    }
+
+    /// Returns the partition's open batch, or a new one if a record of `reservedBytes` does not fit.
+    private func openBatch(of queue: PartitionQueue, topic: Topic, fitting reservedBytes: Int) -> OpenBatch {
+        if let open = queue.open {
+            if open.builder.byteCount + reservedBytes <= topic.batchBytes, open.recordCount < settings.batchRecords {
+                return open
+            }
             close(queue)
         }
         if !queue.isActive {
             queue.isActive = true
             active.append(queue)
         }
-        let open: OpenBatch
-        if let existing = queue.open {
-            open = existing
-        } else {
-            let capacity = settings.linger == .zero ? 4096 : min(topic.batchBytes, max(reservedBytes, 64 << 10))
-            open = OpenBatch(openedAt: loop.now, capacity: capacity, isTransactional: settings.transactionalId != nil)
-            queue.open = open
-        }
-        open.append(record, reservedBytes: reservedBytes, now: now, callback: report)
+        // A batch usually resembles the partition's previous one. The right capacity avoids copies as a batch grows,
+        // and keeps the batches of many partitions close together in memory.
+        let expectedBytes = max(queue.lastBatchBytes + queue.lastBatchBytes / 4, 1024)
+        let open = OpenBatch(
+            openedAt: loop.now, capacity: max(reservedBytes, min(topic.batchBytes, expectedBytes)),
+            isTransactional: settings.transactionalId != nil)
+        queue.open = open
+        return open
     }
 
     private func partition(of record: ProducerRecord, topic: Topic) -> Int32? {
@@ -189,22 +199,16 @@ package final class Producer {
         let count = Int32(clamping: topic.queues.count)
         guard count > 0 else { return nil }
         if let key = record.key { return Partitioner.partition(ofKey: key, count: count) }
-        return count == 1 ? 0 : topic.sticky.choose(candidates(topic), random: &random)
-    }
-
-    /// Returns the partitions that have a leader, or all partitions if none has.
-    private func candidates(_ topic: Topic) -> [Int32] {
-        let partitions = topic.info?.partitions ?? []
-        let available = partitions.filter { $0.leader != .none }.map(\.partition)
-        return available.isEmpty ? partitions.map(\.partition) : available
+        return count == 1 ? 0 : topic.sticky.choose(random: &random)
     }
 
     /// Closes the open batch of a partition.
     func close(_ queue: PartitionQueue) {
         guard let open = queue.open else { return }
         queue.open = nil
+        queue.lastBatchBytes = open.builder.byteCount
         if let topic = topics[queue.partition.topic], topic.sticky.current == queue.partition.partition {
-            topic.sticky.switchPartition(candidates(topic), random: &random)
+            topic.sticky.switchPartition(random: &random)
         }
         do throws(CompressionError) {
             let number = queue.reserveNumbers(open.recordCount)

@@ -23,6 +23,12 @@ package struct ProducerSettings: Sendable {
     package var batchRecords = Int.max
     /// How long a partial batch waits for more records.
     package var linger = Duration.milliseconds(5)
+    /// Whether a batch lingers only while a request to its leader is in flight. A sender that waits for each result is
+    /// then never delayed, and the records of concurrent senders accumulate during each round trip.
+    package var lingersOnlyWhileBusy = false
+    /// Replaces `linger` while records arrive by the hundred, as from a file. Spread over many partitions, they would
+    /// otherwise form tiny batches.
+    package var bulkLinger: Duration?
     /// The maximum number of in-flight Produce requests per broker. With idempotence, ordering is preserved for up to
     /// 5.
     package var maxInFlight = 5

@@ -55,6 +55,61 @@ import Testing
         #expect(cluster.values() == ["a", "b"] && cluster.logs[0].count == 1)
     }
 
+    @Test func `a sender that awaits each result does not linger while the leader is idle`() {
+        let cluster = FakeCluster()
+        let producer = Producer(cluster.client(), settings: settings { $0.lingersOnlyWhileBusy = true })
+        for number in 0..<20 {
+            let boxes = send(["\(number)"], producer)
+            // This runs the loop without advancing its clock.
+            cluster.world.loop.run()
+            #expect(boxes[0].only?.isSuccess == true)
+        }
+        #expect(cluster.logs[0].count == 20)
+    }
+
+    @Test func `records that arrive during a request share the next batch`() {
+        let cluster = FakeCluster()
+        let producer = Producer(cluster.client(), settings: settings { $0.lingersOnlyWhileBusy = true })
+        _ = send(["connect"], producer)
+        cluster.world.loop.run()
+        cluster.brokers[1]?.on(ProduceRequest.self) { [unowned cluster] request, _ in
+            cluster.produceRequests.append(request)
+            return .silence
+        }
+        for number in 0..<50 {
+            _ = send(["\(number)"], producer)
+            cluster.world.loop.run()
+        }
+        #expect(cluster.produceRequests.count == 2)
+        cluster.world.loop.advance(.milliseconds(5))
+        let batches = cluster.produceRequests.compactMap { $0.topicData[0].partitionData[0].records.slice }
+        #expect(batches.map { RecordBatch($0)?.header.recordCount } == [1, 1, 49])
+    }
+
+    @Test func `the bulk linger applies only while records arrive in bulk`() {
+        let cluster = FakeCluster()
+        let producer = Producer(cluster.client(), settings: settings { $0.bulkLinger = .milliseconds(100) })
+        for _ in 0..<3 {
+            producer.send((0..<100).map { ProducerRecord("\($0)") }, to: "t")
+            cluster.world.loop.advance(.milliseconds(30))
+        }
+        #expect(cluster.produceRequests.isEmpty)
+        _ = send(["last"], producer)
+        cluster.world.loop.run()
+        #expect(cluster.logs[0].map(\.header.recordCount) == [301])
+    }
+
+    @Test func `records without keys fill one batch at a time, only in partitions with a leader`() {
+        let cluster = FakeCluster(partitions: 4)
+        cluster.leaders = [1, -1, 2, -1]
+        let producer = Producer(cluster.client(), settings: settings { $0.batchRecords = 10 })
+        producer.send((0..<100).map { ProducerRecord("\($0)") }, to: "t")
+        #expect(flush(producer, cluster))
+        #expect(cluster.values(0).count + cluster.values(2).count == 100)
+        #expect(!cluster.logs[0].isEmpty && !cluster.logs[2].isEmpty)
+        #expect(cluster.logs[0].count + cluster.logs[2].count <= 20)
+    }
+
     @Test func `a full batch does not linger`() {
         let cluster = FakeCluster()
         let producer = Producer(
