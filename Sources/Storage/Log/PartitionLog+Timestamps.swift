@@ -63,17 +63,21 @@ extension PartitionLog {
     }
 
     /// Returns the timestamp of the first record at or after `offset`, skipping transaction markers and empty batches,
-    /// or nil if there is none. The result is an estimate for a record in tiered storage. May block on disk I/O.
-    package func timestamp(ofRecordAt offset: Offset) throws(StorageError) -> Timestamp? {
+    /// or nil if there is none below `limit`. The result is an estimate for a record in tiered storage, and for one deep
+    /// in a large batch that spans at most `maxEstimateErrorMs`. May block on disk I/O.
+    package func timestamp(ofRecordAt offset: Offset, limit: Offset = Offset(.max)) throws(StorageError) -> Timestamp? {
         try withSegments { view throws(StorageError) in
             if view.isRemoteOnly(offset) { return try requireRemote().timestamp(near: offset) }
             for index in PartitionLog.segmentIndex(holding: offset, in: view)..<view.segments.count {
                 var cursor = SegmentCursor(self, index: index, in: view, access: .mayBlock)
                 var next = try locate(offset, cursor: &cursor)
                 while let found = next {
+                    guard found.header.baseOffset < limit else { return nil }
                     guard found.header.isControl || found.header.recordCount == 0 else {
-                        return try firstRecord(&cursor, found: found, atOrAfter: .none, from: offset)?.timestamp
-                            ?? found.header.maxTimestamp
+                        guard found.header.recordCount > 1 else { return found.header.maxTimestamp }
+                        let record = try firstRecord(
+                            &cursor, found: found, atOrAfter: .none, from: offset, allowsEstimate: true)
+                        return record?.timestamp ?? found.header.maxTimestamp
                     }
                     next = try cursor.next(at: found.position + found.header.byteCount)
                 }
@@ -94,7 +98,7 @@ extension PartitionLog {
     /// all records of a batch have the same timestamp.
     private func firstRecord(
         _ cursor: inout SegmentCursor, found: (position: Int, header: BatchHeader),
-        atOrAfter timestamp: Timestamp, from start: Offset
+        atOrAfter timestamp: Timestamp, from start: Offset, allowsEstimate: Bool = false
     ) throws(StorageError) -> TimestampedOffset? {
         let header = found.header
         // Compaction keeps a producer's last batch even when it is empty, to preserve the sequence number.
@@ -104,6 +108,13 @@ extension PartitionLog {
         }
         // Don't decompress on an event loop: a small batch may expand to a hundred megabytes.
         guard cursor.mayBlock || header.compressionId == 0 else { throw .file(.wouldBlock) }
+        for size in PartitionLog.batchPrefixSizes where cursor.mayBlock && size * 4 <= header.byteCount {
+            let leading = try leadingRecords(in: cursor.segment, at: found.position, byteCount: size)
+            if let record = leading.first(where: { $0.timestamp >= timestamp && $0.offset >= start }) { return record }
+            if allowsEstimate, let estimate = PartitionLog.estimate(after: leading, in: header) {
+                return TimestampedOffset(timestamp: estimate, offset: start)
+            }
+        }
         let batch = try cursor.batch(at: found.position, header: header)
         do throws(RecordError) {
             // The reader decompresses block by block, so memory use does not depend on the batch size.
@@ -117,6 +128,38 @@ extension PartitionLog {
         } catch {
             throw .corrupt(path: cursor.segment.path(.log), position: found.position, reason: "\(error)")
         }
+    }
+
+    /// A search reads this much of a large batch before it reads all of it. The second size covers the first block of
+    /// most compressed batches.
+    private static let batchPrefixSizes = [8 << 10, 64 << 10]
+    private static let maxEstimateErrorMs: Int64 = 100
+
+    /// Returns the records that are complete in the first `byteCount` bytes of the batch at `position`.
+    private func leadingRecords(in segment: Segment, at position: Int, byteCount: Int) throws(StorageError)
+        -> [TimestampedOffset]
+    {
+        let bytes = try segment.file().storage.read(at: position, count: byteCount).copied()
+        guard bytes.count == byteCount else { return [] }
+        // With a shorter length field, the prefix reads as a batch that fails at the first incomplete record.
+        bytes.patch(Int32(clamping: byteCount - BatchHeader.logOverhead), at: 8)
+        guard let batch = RecordBatch(bytes), var reader = try? RecordReader(batch, maxDecompressedBytes: 1 << 20)
+        else { return [] }
+        var records: [TimestampedOffset] = []
+        while let record = try? reader.next() {
+            records.append(TimestampedOffset(timestamp: record.timestamp, offset: record.offset))
+        }
+        return records
+    }
+
+    /// Returns a timestamp that is close to those of the batch's remaining records, or nil if they may differ widely.
+    /// The header has no minimum timestamp, so the leading records must show that the timestamps do not fall.
+    private static func estimate(after leading: [TimestampedOffset], in header: BatchHeader) -> Timestamp? {
+        guard leading.count > 1, let first = leading.first?.timestamp, first.milliseconds >= 0,
+            leading.allSatisfy({ $0.timestamp >= first }), header.maxTimestamp >= first,
+            header.maxTimestamp.milliseconds - first.milliseconds <= maxEstimateErrorMs
+        else { return nil }
+        return leading.last?.timestamp
     }
 
     /// Finds the greatest timestamp and the first record that has it, among the segments that start below `limit`.

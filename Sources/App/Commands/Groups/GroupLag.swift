@@ -27,9 +27,9 @@ struct GroupLagSampler {
     }
 
     /// Returns the current lag, restricted to `topics` unless that is empty.
-    mutating func fetchLag(topics: [String] = []) throws -> Report {
+    mutating func fetchLag(topics: [String] = [], ages: GroupLagReport.AgeLookup = .limited) throws -> Report {
         var report = Report(
-            lag: try Failure.wrapping { try GroupLagReport(coordinator, client: session, topics: topics) })
+            lag: try Failure.wrapping { try GroupLagReport(coordinator, client: session, topics: topics, ages: ages) })
         samples.addRates(to: &report.lag.partitions, at: SystemClock().now)
         if report.lag.group.type == "share" { report.shares = try session.shareReport(of: report.lag.group.id) }
         return report

@@ -20,6 +20,8 @@ enum GroupLagOptions {
             help: "Sort groups and their partitions by name (default) or by lag, highest first."
         ),
         OptionSpec("--topics", value: "TOPIC,…", help: "Show only these topics."),
+        OptionSpec(
+            "--all-lag-times", "Show every LAG-TIME, even if that means downloading many batches from Apache Kafka."),
     ]
 
     /// Prints the lag for the topics in `scope` plus those in `--topics`, or for all topics if none is given.
@@ -32,14 +34,13 @@ enum GroupLagOptions {
         let interval = try arguments.duration("--interval") ?? .seconds(2)
         let byLag = try sortsByLag(arguments)
         var samplers = try groups(session).map { GroupLagSampler(session, coordinator: session.coordinator(of: $0)) }
-        var isFirst = true
+        let ages: GroupLagReport.AgeLookup = arguments.has("--all-lag-times") ? .complete : .limited
+        if sample > .zero, !arguments.has("--watch") {
+            _ = try fetchReports(&samplers, topics: topics, ages: .skipped)
+            session.wait(sample)
+        }
         while true {
-            var reports = try fetchReports(&samplers, topics: topics)
-            if isFirst, sample > .zero, !arguments.has("--watch") {
-                session.wait(sample)
-                reports = try fetchReports(&samplers, topics: topics)
-            }
-            isFirst = false
+            var reports = try fetchReports(&samplers, topics: topics, ages: ages)
             if let scope {
                 for index in reports.indices {
                     reports[index].lag.partitions.removeAll { scope.excludes($0.partition) }
@@ -59,6 +60,13 @@ enum GroupLagOptions {
             // On a terminal, clear the screen so only the latest report shows.
             try TextTable.printText(repeats && StandardStream.output.isTerminal ? "\u{1b}[H\u{1b}[2J" + text : text)
             if !json { for note in reports.compactMap(GroupListing.note) { session.printDiagnostic(note) } }
+            for report in reports where report.lag.skippedAgeCount > 0 {
+                session.printDiagnostic(
+                    """
+                    group \(report.lag.group.id.printable): LAG-TIME is missing for \(report.lag.skippedAgeCount) of \
+                    its partitions, because that needs large downloads; add --all-lag-times to show it
+                    """)
+            }
             let found = Set(reports.flatMap(\.lag.partitions).map(\.partition.topic))
             for topic in topics where !found.contains(topic) {
                 session.printDiagnostic(
@@ -69,11 +77,11 @@ enum GroupLagOptions {
         }
     }
 
-    private static func fetchReports(_ samplers: inout [GroupLagSampler], topics: [String]) throws -> [GroupLagSampler
-        .Report]
-    {
+    private static func fetchReports(
+        _ samplers: inout [GroupLagSampler], topics: [String], ages: GroupLagReport.AgeLookup
+    ) throws -> [GroupLagSampler.Report] {
         var reports: [GroupLagSampler.Report] = []
-        for index in samplers.indices { reports.append(try samplers[index].fetchLag(topics: topics)) }
+        for index in samplers.indices { reports.append(try samplers[index].fetchLag(topics: topics, ages: ages)) }
         return reports
     }
 

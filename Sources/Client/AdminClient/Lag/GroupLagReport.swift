@@ -27,12 +27,23 @@ package struct GroupLagReport: Sendable {
         package var catchUpTime: Duration? { GroupLagReport.time(for: lag, readRate: readRate, writeRate: writeRate) }
     }
 
+    /// Which lagging partitions get an age.
+    package enum AgeLookup: Sendable {
+        /// None, for a sample that only serves to compute rates.
+        case skipped
+        /// All whose leaders report timestamps. Of the others, the most lagging ones within the download limit.
+        case limited
+        case complete
+    }
+
     package var group: DescribedGroup
     package var partitions: [Partition]
     /// Nil if the coordinator keeps no history or the user is not authorized to see it.
     package var history: GroupHistory?
     /// The group's stalls, longest first.
     package var stalls: [GroupStall] = []
+    /// The number of partitions that have no age because of the download limit.
+    package var skippedAgeCount = 0
 
     package var lag: Int64 { partitions.reduce(0) { $0 + $1.lag } }
     package var age: Duration? { partitions.compactMap(\.age).max() }
@@ -57,9 +68,10 @@ package struct GroupLagReport: Sendable {
     }
 
     /// A non-empty `topics` limits the report to those topics.
-    package init(_ coordinator: Confined<CoordinatorClient>, client: some BlockingClient, topics: [String] = [])
-        throws(ClientError)
-    {
+    package init(
+        _ coordinator: Confined<CoordinatorClient>, client: some BlockingClient, topics: [String] = [],
+        ages lookup: AgeLookup = .limited
+    ) throws(ClientError) {
         let found = try GroupPositions(coordinator, client: client, topics: topics)
         group = found.group
         history = found.history
@@ -68,10 +80,13 @@ package struct GroupLagReport: Sendable {
                 partition: partition, position: position, unfinished: found.unfinished[partition],
                 owner: found.group.type == "share" ? nil : found.group.owner(of: partition))
         }
-        let ages = client.ages(of: partitions.filter { $0.lag > 0 }.map { ($0.partition, $0.position.next) })
+        guard lookup != .skipped else { return }
+        let byLag = partitions.filter { $0.lag > 0 }.sorted { $0.lag > $1.lag }
+        let ages = client.ages(of: byLag.map { ($0.partition, $0.position.next) }, isComplete: lookup == .complete)
+        skippedAgeCount = ages.skippedCount
         for index in partitions.indices {
             if partitions[index].lag == 0 { partitions[index].age = .zero }
-            guard let age = ages[partitions[index].partition] else { continue }
+            guard let age = ages.byPartition[partitions[index].partition] else { continue }
             partitions[index].age = age ?? .zero
             partitions[index].isCaughtUp = age == nil
         }
@@ -85,17 +100,28 @@ package struct GroupLagReport: Sendable {
     }
 }
 
+package struct RecordAges: Sendable {
+    /// The age of the first record at or after each offset, or nil if only transaction markers follow. Omits unreadable
+    /// and skipped partitions, and records without a timestamp.
+    package var byPartition: [TopicPartition: Duration?]
+    /// The number of partitions that were skipped because of the download limit.
+    package var skippedCount: Int
+}
+
 extension BlockingClient {
-    /// Returns the age of the first record at or after each offset, or nil if only transaction markers follow. Omits
-    /// unreadable partitions and records without a timestamp.
-    package func ages(of offsets: [(partition: TopicPartition, offset: Offset)]) -> [TopicPartition: Duration?] {
-        call(within: min(timeout, .seconds(5))) { admin, done in
-            admin.recordTimestamps(offsets) { times in
+    /// Returns the ages of the records at `offsets`. If the leaders do not report timestamps, the earlier offsets take
+    /// precedence, unless `isComplete` removes the download limit.
+    package func ages(of offsets: [(partition: TopicPartition, offset: Offset)], isComplete: Bool = false) -> RecordAges
+    {
+        call(within: isComplete ? timeout : min(timeout, .seconds(5))) { admin, done in
+            let maxBytes = isComplete ? Int.max : RecordTimestamps.defaultDownloadBytes
+            admin.recordTimestamps(offsets, maxDownloadBytes: maxBytes) { found in
                 let now = admin.client.environment.clock.wallClock
-                done(
-                    times.filter { $0.value.map { $0.milliseconds >= 0 } ?? true }.mapValues { time in
-                        time.map { .milliseconds(max(0, now.milliseconds - $0.milliseconds)) }
-                    })
+                let times = found.times.filter { $0.value.map { $0.milliseconds >= 0 } ?? true }
+                let ages: [TopicPartition: Duration?] = times.mapValues { time in
+                    time.map { .milliseconds(max(0, now.milliseconds - $0.milliseconds)) }
+                }
+                done(RecordAges(byPartition: ages, skippedCount: found.skippedCount))
             }
         }
     }

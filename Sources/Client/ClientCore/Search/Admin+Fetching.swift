@@ -48,8 +48,12 @@ extension Admin {
         if hasLeaders { fetch() } else { withMetadata(of: topics, orFail: completion) { _ in fetch() } }
     }
 
-    /// Builds a fetch request that returns immediately.
-    func fetchRequest(_ items: [(TopicPartition, Offset)], readsCommitted: Bool, maxBytes: Int) -> FetchRequest {
+    /// Builds a fetch request that returns immediately. A partition's limit is `maxBytes`, unless `partitionBytes` has
+    /// one.
+    func fetchRequest(
+        _ items: [(TopicPartition, Offset)], readsCommitted: Bool, maxBytes: Int,
+        partitionBytes: [TopicPartition: Int] = [:]
+    ) -> FetchRequest {
         FetchRequest {
             $0.isolationLevel = readsCommitted ? 1 : 0
             $0.maxWaitMs = 0
@@ -63,7 +67,8 @@ extension Admin {
                         FetchRequest.FetchPartition {
                             $0.partition = number
                             $0.fetchOffset = offset.rawValue
-                            $0.partitionMaxBytes = Int32(clamping: maxBytes)
+                            let limit = partitionBytes[TopicPartition(topic.name, number)] ?? maxBytes
+                            $0.partitionMaxBytes = Int32(clamping: limit)
                         }
                     }
                 }

@@ -32,6 +32,9 @@ enum RecordSearchHandler {
         _ resources: [DiagnosticQueries.Resource], call: Call,
         completion: @escaping ([DiagnosticQueries.Result]) -> Void
     ) {
+        if RecordTimestampHandler.handles(resources) {
+            return RecordTimestampHandler.query(resources, call: call, completion: completion)
+        }
         guard resources.count == 1, let resource = resources.first, let search = TextSearch(resource, shard: call.shard)
         else {
             return completion(resources.map { rejection($0.resourceName, code: .unknownTopicOrPartition) })

@@ -43,7 +43,8 @@ struct ShareBacklogs {
                 try group.userSession.perform { $0.shareOffsets(group.coordinator.value, completion: $1) }
             }
             var backlog = Backlog()
-            let ages = userSession.ages(of: (offsets ?? []).filter { $0.lag ?? 0 > 0 }.map { ($0.partition, $0.start) })
+            let byLag = (offsets ?? []).filter { $0.lag ?? 0 > 0 }.sorted { ($0.lag ?? 0) > ($1.lag ?? 0) }
+            let ages = userSession.ages(of: byLag.map { ($0.partition, $0.start) }).byPartition
             for offset in offsets ?? [] {
                 // A partition that is present with a nil age has only transaction markers left.
                 let isFinished = ages[offset.partition] == .some(nil)
