@@ -37,6 +37,17 @@ package final class Output {
         if writer.count >= Output.chunkSize { try flush() }
     }
 
+    package func write(decimal value: Int64) throws {
+        writer.writeDecimal(value)
+        if writer.count >= Output.chunkSize { try flush() }
+    }
+
+    /// Lets `format` write directly into the buffer.
+    package func write(formatted format: (inout ByteWriter) -> Void) throws {
+        format(&writer)
+        if writer.count >= Output.chunkSize { try flush() }
+    }
+
     /// Writes the buffered bytes.
     package func flush() throws {
         guard writer.count > 0 else { return }
@@ -77,16 +88,18 @@ package struct TextTable {
     package init(_ headings: String...) { self.headings = headings }
 
     package func text(withHeadings: Bool) -> String {
-        let cells = rows.map { row in row.map(\.printable) }
+        let cells = rows.map { row in row.map { $0.utf8.allSatisfy { (0x20..<0x7f).contains($0) } ? $0 : $0.printable }
+        }
         let all = withHeadings ? [headings] + cells : cells
         var widths = headings.map { _ in 0 }
         for row in all { for (index, cell) in row.enumerated() { widths[index] = max(widths[index], cell.count) } }
         var text = ""
         for row in all {
-            let padded = row.enumerated().map { index, cell in
-                index == row.count - 1 ? cell : Help.padded(cell, width: widths[index])
+            for (index, cell) in row.enumerated() {
+                text += cell
+                if index < row.count - 1 { text += String(repeating: " ", count: widths[index] - cell.count + 2) }
             }
-            text += padded.joined(separator: "  ") + "\n"
+            text += "\n"
         }
         return text
     }

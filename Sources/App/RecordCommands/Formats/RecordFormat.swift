@@ -180,9 +180,9 @@ package struct RecordFormat: Sendable {
             case .literal(let bytes): try output.write(bytes)
             case .topic(.plain): try output.write(isForTerminal ? partition.topic.printable : partition.topic)
             case .topic(let encoding): try put(ByteSlice(Array(partition.topic.utf8)), encoding: encoding, to: output)
-            case .partition: try output.write(String(partition.partition))
-            case .offset: try output.write(String(record.offset.rawValue))
-            case .timestamp: try output.write(String(record.timestamp.milliseconds))
+            case .partition: try output.write(decimal: Int64(partition.partition))
+            case .offset: try output.write(decimal: record.offset.rawValue)
+            case .timestamp: try output.write(decimal: record.timestamp.milliseconds)
             case .timestampType: try output.write(record.isLogAppendTime ? "LogAppendTime" : "CreateTime")
             case .date: try output.write(TimeExpression.text(record.timestamp))
             case .time(let format): try output.write(format.text(record.timestamp))
@@ -190,8 +190,8 @@ package struct RecordFormat: Sendable {
             case .value(.plain): try put(decodedValue ?? record.value, to: output)
             case .key(let encoding): try put(record.key, encoding: encoding, to: output)
             case .value(let encoding): try put(record.value, encoding: encoding, to: output)
-            case .keySize: try output.write(String(record.key?.count ?? -1))
-            case .valueSize: try output.write(String(record.value?.count ?? -1))
+            case .keySize: try output.write(decimal: Int64(record.key?.count ?? -1))
+            case .valueSize: try output.write(decimal: Int64(record.value?.count ?? -1))
             case .headers: try put(AmqpEnvelope.expanding(record.headers), to: output)
             }
         }
@@ -200,9 +200,9 @@ package struct RecordFormat: Sendable {
     private func put(_ headers: [RecordHeader], to output: Output) throws {
         if usesConsoleConsumerStyle, headers.isEmpty { try output.write("NO_HEADERS") }
         for (index, header) in headers.enumerated() {
-            if index > 0 { try output.write(",") }
+            if index > 0 { output.write(byte: UInt8(ascii: ",")) }
             try output.write(isForTerminal ? header.key.printable : header.key)
-            try output.write(usesConsoleConsumerStyle ? ":" : "=")
+            output.write(byte: usesConsoleConsumerStyle ? UInt8(ascii: ":") : UInt8(ascii: "="))
             try put(header.value, to: output)
         }
     }
@@ -212,14 +212,22 @@ package struct RecordFormat: Sendable {
         switch encoding {
         case .plain: break
         case .hex:
-            let digits = Array("0123456789abcdef".utf8)
-            return try output.write(bytes: bytes.array.flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] })
+            return try output.write(formatted: { writer in
+                for index in 0..<bytes.count {
+                    writer.writeInteger(RecordFormat.hexDigit(bytes[index] >> 4))
+                    writer.writeInteger(RecordFormat.hexDigit(bytes[index] & 15))
+                }
+            })
         case .base64: return try output.write(Base64.encode(bytes.array))
         }
         guard isForTerminal, bytes.array.contains(where: { $0 < 0x20 || $0 >= 0x7f }) else {
             return try output.write(bytes)
         }
         try output.write(RecordFormat.escapingControlCharacters(bytes.string))
+    }
+
+    private static func hexDigit(_ value: UInt8) -> UInt8 {
+        value < 10 ? UInt8(ascii: "0") + value : UInt8(ascii: "a") + (value - 10)
     }
 
     /// Escapes all control characters except newlines and tabs.
@@ -231,9 +239,8 @@ package struct RecordFormat: Sendable {
 }
 
 extension RecordJson {
-    /// Writes one JSON line. `isForTerminal` also escapes the control characters that JSON leaves unescaped.
-    static func write(_ line: [UInt8], to output: Output, isForTerminal: Bool) throws {
-        guard isForTerminal else { return try output.write(bytes: line) }
+    /// Writes one JSON line, and also escapes the control characters that JSON leaves unescaped.
+    static func writeForTerminal(_ line: [UInt8], to output: Output) throws {
         let shown = String(decoding: line, as: UTF8.self).unicodeScalars.map { scalar in
             guard scalar.value >= 0x7f, String(scalar).printable.hasPrefix("\\") else { return String(scalar) }
             let digits = String(scalar.value, radix: 16)

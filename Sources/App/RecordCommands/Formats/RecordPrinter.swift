@@ -27,6 +27,8 @@ final class RecordPrinter {
     private var remainingWarnings = 0
     /// Whether to suggest `--registry` at the first value that seems to have a schema.
     private var suggestsRegistry = false
+    /// The topic of the last record that was printed as JSON.
+    private var topic = (name: "", bytes: ByteSlice.empty)
 
     init(_ format: RecordFormat, isJson: Bool, printsMessages: Bool = false) {
         self.format = format
@@ -54,12 +56,7 @@ final class RecordPrinter {
             Diagnostics.print("martlet: values seem to have a schema ID; pass --registry URL to decode them")
         }
         if isJson {
-            var content: [UInt8] = []
-            for part in [RecordPart.key, .value] {
-                try addFields(part, of: record, in: partition, to: &content)
-            }
-            let line = RecordJson.line(record, of: partition, asMessage: printsMessages, keyAndValue: content)
-            try RecordJson.write(line, to: output, isForTerminal: format.isForTerminal)
+            try printJson(record, of: partition)
         } else if decoding == nil {
             try format.write(record, of: partition, to: output)
         } else {
@@ -67,6 +64,26 @@ final class RecordPrinter {
             let value = format.printsValue ? try decode(.value, of: record, in: partition).text : nil
             try format.write(record, of: partition, decodedKey: key, decodedValue: value, to: output)
         }
+    }
+
+    private func printJson(_ record: Record, of partition: TopicPartition) throws {
+        var keyAndValue: [UInt8]?
+        if decoding != nil || usesBase64 {
+            var fields: [UInt8] = []
+            try addFields(.key, of: record, in: partition, to: &fields)
+            try addFields(.value, of: record, in: partition, to: &fields)
+            keyAndValue = fields
+        }
+        guard !format.isForTerminal else {
+            let line = RecordJson.line(record, of: partition, asMessage: printsMessages, keyAndValue: keyAndValue)
+            return try RecordJson.writeForTerminal(line, to: output)
+        }
+        if topic.name != partition.topic { topic = (partition.topic, ByteSlice(partition.topic.utf8)) }
+        try output.write(formatted: { writer in
+            RecordJson.writeLine(
+                record, topic: topic.bytes, partition: partition.partition, asMessage: printsMessages,
+                keyAndValue: keyAndValue, to: &writer)
+        })
     }
 
     /// Returns a child process's standard input: the record's value, or the whole record as JSON.
@@ -108,7 +125,7 @@ final class RecordPrinter {
             addBase64()
             add("_error", .string("\(error)"))
         case .unframed where usesBase64: addBase64()
-        case .unframed: RecordJson.field(part.rawValue, bytes: bytes, line: &line)
+        case .unframed: line += RecordJson.field(part.rawValue, bytes: bytes)
         }
     }
 }

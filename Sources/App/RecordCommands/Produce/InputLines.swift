@@ -82,7 +82,8 @@ struct InputBytes {
 
 /// Splits a stream into lines, block by block.
 package struct LineBlocks {
-    static let blockSize = 1 << 20
+    /// Small enough that a block's lines and records stay in the CPU cache, and that the allocator reuses their memory.
+    static let blockSize = 128 << 10
 
     private let separator: UInt8
     private var bytes: InputBytes
@@ -142,7 +143,7 @@ package struct LineBlocks {
 
     private func splitLines(_ block: ByteSlice) -> (lines: [ByteSlice], used: Int) {
         var lines: [ByteSlice] = []
-        lines.reserveCapacity(block.count / 64)
+        lines.reserveCapacity(block.count / 32)
         var start = 0
         while start < block.count, let end = block.firstIndex(of: separator, from: start) {
             lines.append(block[start..<end])

@@ -19,20 +19,19 @@ struct JsonLineJoiner {
         var joined: [ByteSlice] = []
         joined.reserveCapacity(lines.count)
         for line in lines {
-            let bytes = line.array
-            let startsObject = bytes.first { $0 > 0x20 } == UInt8(ascii: "{")
+            let startsObject = (0..<line.count).first { line[$0] > 0x20 }.map { line[$0] } == UInt8(ascii: "{")
             // A truncated object must not swallow the objects after it. The parser reports it.
-            if startsObject, !expectsValue { joined += finish() }
-            let continues = (startsObject || pendingLines > 0) && scan(bytes)
+            if startsObject, !expectsValue, pendingLines > 0 { joined += finish() }
+            let continues = (startsObject || pendingLines > 0) && scan(line)
             guard continues || pendingLines > 0 else {
                 joined.append(line)
                 continue
             }
-            guard pending.count + bytes.count < InputRecordParser.maxSize else {
+            guard pending.count + line.count < InputRecordParser.maxSize else {
                 throw Failure("the record is larger than 1 GiB")
             }
             if pendingLines > 0 { pending.append(10) }
-            pending += bytes
+            pending += line.array
             pendingLines += 1
             if !continues { joined += finish() }
         }
@@ -47,17 +46,18 @@ struct JsonLineJoiner {
     }
 
     /// Returns whether the object continues after this line. A string cannot span lines.
-    private mutating func scan(_ line: [UInt8]) -> Bool {
+    private mutating func scan(_ line: ByteSlice) -> Bool {
         var isInString = false
-        var isEscaped = false
-        for byte in line where byte > 0x20 || isInString {
-            if isInString {
-                isInString = isEscaped || byte != UInt8(ascii: "\"")
-                isEscaped = !isEscaped && byte == UInt8(ascii: "\\")
-                continue
-            }
+        var position = 0
+        while position < line.count {
+            let byte = line[position]
+            position += 1
             switch byte {
-            case UInt8(ascii: "\""): isInString = true
+            case ...0x20: continue
+            case UInt8(ascii: "\""):
+                let end = JsonLineJoiner.endOfString(in: line, from: position)
+                isInString = end == nil
+                position = end ?? line.count
             case UInt8(ascii: "{"), UInt8(ascii: "["): depth += 1
             case UInt8(ascii: "}"), UInt8(ascii: "]"): depth -= 1
             default: break
@@ -70,5 +70,16 @@ struct JsonLineJoiner {
             return false
         }
         return true
+    }
+
+    /// Returns the position after the closing quotation mark, or nil if the line has none.
+    private static func endOfString(in line: ByteSlice, from start: Int) -> Int? {
+        var position = JsonText.endOfPlainRun(in: line, from: start)
+        while position < line.count {
+            if line[position] == UInt8(ascii: "\"") { return position + 1 }
+            position += line[position] == UInt8(ascii: "\\") ? 2 : 1
+            position = JsonText.endOfPlainRun(in: line, from: position)
+        }
+        return nil
     }
 }

@@ -227,6 +227,9 @@ package final class ProduceJob {
         var isFirst = true
         let checksLineBreaks = parser.isText && delimiter == 10 && !parser.readsJson
         var lineBreaks = LineBreakCheck()
+        // A constant is not copied for each line, as the property would be.
+        let lineParser = parser
+        let expectsKeys = parser.keySeparator != nil && !parser.readsJson
         while !feeder.hasFailed, let lines = try positions.withInputName({ try blocks.next() }) {
             if isFirst, !parser.readsJson, !parser.isText {
                 printEncodingHint(blocks.isLastLineUnterminated ? lines.dropLast() : lines[...])
@@ -246,8 +249,11 @@ package final class ProduceJob {
                     --input json
                     """)
             }
-            for (index, line) in lines.enumerated() {
-                let tag = first + index
+            var tag = first - 1
+            var byteCount = 0
+            for line in lines {
+                tag += 1
+                byteCount += line.count
                 do {
                     if isImport, partitionCount == 0 {
                         let exported = ExportedTopic(line)
@@ -255,10 +261,10 @@ package final class ProduceJob {
                         partitionCount = try findOrCreateTopic().partitions.count
                         if exported != nil { continue }
                     }
-                    guard var record = try parser.record(line) else { continue }
-                    try checkPartition(record)
+                    guard var record = try lineParser.record(line) else { continue }
+                    try checkPartition(record.partition)
                     record.tag = tag
-                    if parser.keySeparator != nil, !parser.readsJson, record.key == nil {
+                    if expectsKeys, record.key == nil {
                         keyless = (keyless.count + 1, keyless.count == 0 ? tag : keyless.first)
                     }
                     records.append(record)
@@ -268,7 +274,7 @@ package final class ProduceJob {
                 }
             }
             feeder.feed(records, through: first + lines.count - 1)
-            meter.add(records: records.count, bytes: lines.reduce(0) { $0 + $1.count })
+            meter.add(records: records.count, bytes: byteCount)
         }
         if let count = lineBreaks.joinedLineCount {
             Diagnostics.print(
@@ -296,8 +302,8 @@ package final class ProduceJob {
     }
 
     /// Checks that the partition exists, so that the command fails before it stores later records.
-    private func checkPartition(_ record: ProducerRecord) throws {
-        guard let partition = record.partition, !(0..<partitionCount).contains(Int(partition)) else { return }
+    private func checkPartition(_ partition: Int32?) throws {
+        guard let partition, !(0..<partitionCount).contains(Int(partition)) else { return }
         let name = topic
         let found: [TopicInfo] = try session.admin { $0.describeTopics([name], completion: $1) }
         partitionCount = found.first?.partitions.count ?? partitionCount
@@ -329,7 +335,7 @@ package final class ProduceJob {
                 )
             }
             if var record = parsed {
-                try positions.withInputName { try checkPartition(record) }
+                try positions.withInputName { try checkPartition(record.partition) }
                 record.tag = tag
                 feeder.feed([record], through: tag)
             }
@@ -345,7 +351,7 @@ package final class ProduceJob {
     /// Returns whether the content is text with several lines.
     private static func isMultilineText(_ content: ByteSlice) -> Bool {
         guard let end = content.firstIndex(of: 10, from: 0), end + 1 < content.count else { return false }
-        return content.firstIndex(of: 0, from: 0) == nil && content.validString != nil
+        return content.firstIndex(of: 0, from: 0) == nil && content.isValidUtf8
     }
 
     private func count(_ records: Int) -> String { records == 1 ? "1 record" : "\(records) records" }

@@ -66,7 +66,7 @@ package struct InputRecordParser: Sendable {
 
     /// Rejects text that is not UTF-8, which would be stored garbled.
     private static func checkEncoding(_ line: ByteSlice) throws {
-        guard line.validString == nil else { return }
+        guard !line.isValidUtf8 else { return }
         guard line.firstRange(of: ByteSlice(#""tstype":"#.utf8)) == nil else {
             throw Failure("kcat -J does not encode binary records as valid JSON; use martlet consume -o json instead")
         }
@@ -84,9 +84,11 @@ package struct InputRecordParser: Sendable {
     /// value is stored as JSON text.
     private func fromJson(_ source: ByteSlice) throws -> ProducerRecord? {
         // Concatenated files may have a byte order mark in the middle.
-        let line = source.prefix(3).array == [0xef, 0xbb, 0xbf] ? source.dropFirst(3) : source
+        let hasByteOrderMark = source.count >= 3 && source[0] == 0xef && source[1] == 0xbb && source[2] == 0xbf
+        let line = hasByteOrderMark ? source.dropFirst(3) : source
         if InputRecordParser.isBlank(line) { return nil }
         try InputRecordParser.checkEncoding(line)
+        if encoding == nil, let simple = SimpleJsonRecord(line) { return record(from: simple) }
         if line.array.first(where: { $0 > 0x20 }) == UInt8(ascii: "[") {
             throw Failure("expected a JSON object, not an array; `jq -c '.[]'` prints each object on its own line")
         }
@@ -127,6 +129,15 @@ package struct InputRecordParser: Sendable {
         record.timestamp = timestamp ?? record.timestamp
         if emptyIsNull, record.value?.isEmpty == true { record.value = nil }
         return record
+    }
+
+    private func record(from simple: SimpleJsonRecord) -> ProducerRecord {
+        let ownPartition = ignoresPartition ? nil : simple.partition.map { Int32(clamping: $0) }
+        let ownTimestamp = simple.timestamp.map(jsonTimestamp)
+        return ProducerRecord(
+            partition: partition ?? ownPartition, key: fixedKey ?? simple.key,
+            value: emptyIsNull && simple.value?.isEmpty == true ? nil : simple.value,
+            headers: headers.isEmpty ? simple.headers : headers + simple.headers, timestamp: timestamp ?? ownTimestamp)
     }
 
     /// Returns the key or value of a JSON record: the bytes in its base64 field, or else the field `name`, encoded if

@@ -40,7 +40,9 @@ extension ProduceCommand {
             help: "Compress batches: none (default), gzip, snappy, lz4 or zstd."),
         OptionSpec("--compression-level", value: "N", help: "Compression level of the codec."),
         OptionSpec("--batch-size", value: "BYTES", help: "Maximum batch size before compression. Default: 524288."),
-        OptionSpec("--linger", value: "TIME", help: "How long to wait for a batch to fill. Default: 5ms."),
+        OptionSpec(
+            "--linger", value: "TIME",
+            help: "How long to wait for a batch to fill. Default: 5ms, or 100ms while input arrives in bulk."),
         OptionSpec("--idempotent", "Require idempotence: fail if the broker provides no producer ID."),
         OptionSpec("--no-idempotence", "Disable idempotence: produce without a producer ID."),
         OptionSpec(
@@ -160,6 +162,10 @@ extension Arguments {
             settings.idempotence = .off
         }
         settings.deliveryTimeout = try duration("--timeout") ?? .seconds(30)
+        // Lingering counts toward the timeout, and must leave most of it for the delivery.
+        if !has("--linger"), linger == nil {
+            settings.bulkLinger = min(.milliseconds(100), settings.deliveryTimeout / 10)
+        }
         settings.transactionalId = value("--transactional-id") ?? properties["transactional.id"]
         if let id = settings.transactionalId {
             guard !id.isEmpty else { throw UsageError(description: "--transactional-id must not be empty") }

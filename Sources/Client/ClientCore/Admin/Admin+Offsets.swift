@@ -112,13 +112,14 @@ extension Admin {
         }
     }
 
-    /// Sends the items to the leaders of their partitions and collects the responses.
+    /// Sends the items to the leaders of their partitions and collects the responses. `refreshesMetadata` may be false
+    /// if the caller has just done so.
     func sendToLeaders<Item>(
-        _ items: [(TopicPartition, Item)],
+        _ items: [(TopicPartition, Item)], refreshesMetadata: Bool = true,
         completion: @escaping ResultHandler<[OffsetLookupResult]>,
         send: @escaping (NodeId, [(TopicPartition, Item)], @escaping ResultHandler<[OffsetLookupResult]>) -> Void
     ) {
-        withMetadata(of: items.map(\.0.topic), orFail: completion) { metadata in
+        func route(_ metadata: ClusterMetadata) {
             var groups: [(node: NodeId, items: [(TopicPartition, Item)])] = []
             var found: [OffsetLookupResult] = []
             for (partition, item) in items {
@@ -157,6 +158,8 @@ extension Admin {
                 }
             }
         }
+        guard refreshesMetadata else { return route(client.metadata) }
+        withMetadata(of: byTopic(items).map(\.name), orFail: completion, body: route)
     }
 }
 
@@ -184,7 +187,8 @@ private final class OffsetLookupJob {
         self.completion = completion
     }
 
-    func start() {
+    /// The first round and retries refresh the metadata. Other rounds have no partitions that the one before lacked.
+    func start(refreshesMetadata: Bool = true) {
         var seen: Set<TopicPartition> = []
         var round: [(TopicPartition, IndexedOffsetSpec)] = []
         for (index, (partition, spec)) in specs.enumerated()
@@ -195,7 +199,7 @@ private final class OffsetLookupJob {
             return completion(.success(specs.indices.compactMap { found[$0] }))
         }
         let byPartition = Dictionary(round) { first, _ in first }
-        admin.sendToLeaders(round) { [self] result in
+        admin.sendToLeaders(round, refreshesMetadata: refreshesMetadata) { [self] result in
             switch result {
             case .failure(let error): completion(.failure(error))
             case .success(let results): handleResults(results, queries: byPartition)
@@ -220,7 +224,7 @@ private final class OffsetLookupJob {
             result.spec = spec
             found[index] = result
         }
-        guard needsRetry else { return start() }
+        guard needsRetry else { return start(refreshesMetadata: false) }
         _ = admin.client.loop.schedule(at: admin.client.loop.now + .milliseconds(100)) { self.start() }
     }
 

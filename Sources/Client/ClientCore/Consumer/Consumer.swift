@@ -91,8 +91,10 @@ package final class Consumer {
 
     /// Returns the batches' bytes to the buffer budget, which may resume fetching.
     package func release(_ records: FetchedRecords) {
+        let wasFull = bufferedBytes >= settings.bufferBytes
         bufferedBytes -= records.batches.count
-        scheduleFetches()
+        // Starting fetches visits every partition, and each partition of a response is released separately.
+        if wasFull { scheduleFetches() }
     }
 
     /// Stops fetching. No further events are emitted.

@@ -1,17 +1,16 @@
 // Parses the topics and partitions selected on the command line.
 
-import Basics
+package import Basics
 import ClientCore
-import CommandKit
 import KafkaProtocol
 
 /// Topics or partitions from arguments of the form `TOPIC[:PARTITION,…]`.
-struct TopicScope {
+package struct TopicScope {
     private var items: [(topic: String, partitions: [Int32]?)] = []
     private let defaultPartitions: [Int32]?
 
     /// `partitions` is a default list, such as `0,1`, for topics that are given without one.
-    init(_ texts: some Sequence<String>, partitions: String? = nil) throws(UsageError) {
+    package init(_ texts: some Sequence<String>, partitions: String? = nil) throws(UsageError) {
         var numbers: [Int32]?
         if let partitions { numbers = try TopicScope.numbers(partitions, in: "--partitions \(partitions)") }
         defaultPartitions = numbers
@@ -37,42 +36,44 @@ struct TopicScope {
         return numbers
     }
 
-    var isEmpty: Bool { items.isEmpty }
+    package var isEmpty: Bool { items.isEmpty }
     /// The topics in the order given, without duplicates.
-    var topics: [String] {
+    package var topics: [String] {
         var seen: Set<String> = []
         return items.map(\.topic).filter { seen.insert($0).inserted }
     }
 
-    var hasExplicitPartitions: Bool { items.contains { $0.partitions != nil } }
+    package var hasExplicitPartitions: Bool { items.contains { $0.partitions != nil } }
 
-    func contains(_ partition: TopicPartition) -> Bool {
+    package func contains(_ partition: TopicPartition) -> Bool {
         items.contains { $0.topic == partition.topic && $0.partitions?.contains(partition.partition) ?? true }
     }
 
     /// Whether a partition list rules out the partition. For a topic outside the scope, the default list applies.
-    func excludes(_ partition: TopicPartition) -> Bool {
+    package func excludes(_ partition: TopicPartition) -> Bool {
         guard !items.contains(where: { $0.topic == partition.topic }) else { return !contains(partition) }
         return defaultPartitions?.contains(partition.partition) == false
     }
 
-    mutating func renameTopics(_ newName: (String) throws -> String) rethrows {
+    package mutating func renameTopics(_ newName: (String) throws -> String) rethrows {
         for index in items.indices { items[index].topic = try newName(items[index].topic) }
     }
 
     /// Looks up the topics in the cluster and returns the selected partitions, sorted and without duplicates. Throws if
     /// a topic or partition does not exist. An empty scope selects nothing.
-    func partitions(_ session: Session) throws -> [TopicPartition] {
-        var found: [TopicPartition] = []
+    package func partitions(_ session: Session) throws -> [TopicPartition] {
+        var found: [String: Set<Int32>] = [:]
         for (topic, numbers) in items {
             let info: TopicInfo = try session.admin { $0.topic(topic, completion: $1) }
             for number in numbers ?? info.partitions.map(\.partition) {
                 guard info[number] != nil else {
                     throw Failure("topic '\(topic)' has no partition \(number)", code: .notFound)
                 }
-                found.append(TopicPartition(topic, number))
+                found[topic, default: []].insert(number)
             }
         }
-        return Array(Set(found)).sorted()
+        return found.sorted { $0.key < $1.key }.flatMap { topic, numbers in
+            numbers.sorted().map { TopicPartition(topic, $0) }
+        }
     }
 }
