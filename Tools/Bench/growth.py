@@ -6,6 +6,7 @@ import os
 import statistics
 import time
 
+import growth_cli
 import growth_fetch
 import growth_index
 import growth_replicas
@@ -14,7 +15,7 @@ import log
 import measuring
 from growth_case import Case
 
-CASES: list[Case] = [*growth_index.CASES, *growth_replicas.CASES, *growth_fetch.CASES, *growth_state.CASES]
+CASES: list[Case] = [*growth_index.CASES, *growth_replicas.CASES, *growth_fetch.CASES, *growth_state.CASES, *growth_cli.CASES]
 # The time after which a case starts no further round.
 CASE_SECONDS = 20
 
