@@ -2,6 +2,7 @@
 import json
 import pathlib
 import re
+import shutil
 import subprocess
 import time
 
@@ -21,8 +22,14 @@ def bytes_read(cluster):
 
 @pytest.mark.production_build
 def test_instructions_per_record(cluster, tmp_path):
+    if not shutil.which("valgrind"):
+        pytest.skip("needs valgrind")
+    # Valgrind cannot always read the debug information.
+    program = tmp_path / "stripped"
+    subprocess.run(["strip", "-o", program, BINARY], check=True)
+
     def instructions(*args, data=""):
-        command = ["valgrind", "--tool=callgrind", f"--callgrind-out-file={tmp_path}/profile", BINARY, *args, "--timeout", "120s"]
+        command = ["valgrind", "--tool=callgrind", f"--callgrind-out-file={tmp_path}/profile", program, *args, "--timeout", "120s"]
         result = subprocess.run([*command, "-b", cluster.address], input=data.encode(), capture_output=True, check=True)
         return int(re.search(rb"Collected : (\d+)", result.stderr)[1])
 
