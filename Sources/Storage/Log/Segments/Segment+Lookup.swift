@@ -18,7 +18,14 @@ extension Segment {
     func withOffsetIndex<Result>(
         mayWait: Bool, body: (OffsetIndex) throws(StorageError) -> Result
     ) throws(StorageError) -> Result {
-        try withIndex(.offsetIndex, mayWait: mayWait, cached: { $0.offsets }, cache: { $0.offsets = $1 }, body: body)
+        // Most fetches need only the tail. Without a mapping, `body` cannot block, so it may hold the lock.
+        let found = state.withLock { state -> Result? in
+            guard let index = state.offsets, index.mapping == nil else { return nil }
+            return try? body(index)
+        }
+        if let found { return found }
+        return try withIndex(
+            .offsetIndex, mayWait: mayWait, cached: { $0.offsets }, cache: { $0.offsets = $1 }, body: body)
     }
 
     /// Runs `body` with the time index.
