@@ -63,9 +63,11 @@ extension PartitionLog {
     }
 
     /// Returns the timestamp of the first record at or after `offset`, skipping transaction markers and empty batches,
-    /// or nil if there is none below `limit`. The result is an estimate for a record in tiered storage, and for one deep
-    /// in a large batch that spans at most `maxEstimateErrorMs`. May block on disk I/O.
-    package func timestamp(ofRecordAt offset: Offset, limit: Offset = Offset(.max)) throws(StorageError) -> Timestamp? {
+    /// or nil if there is none below `limit`. The result is an estimate for a record in tiered storage, and may be one
+    /// for a record deep in a batch of more than `maxExactBytes`. May block on disk I/O.
+    package func timestamp(ofRecordAt offset: Offset, limit: Offset = Offset(.max), maxExactBytes: Int = .max)
+        throws(StorageError) -> Timestamp?
+    {
         try withSegments { view throws(StorageError) in
             if view.isRemoteOnly(offset) { return try requireRemote().timestamp(near: offset) }
             for index in PartitionLog.segmentIndex(holding: offset, in: view)..<view.segments.count {
@@ -76,7 +78,8 @@ extension PartitionLog {
                     guard found.header.isControl || found.header.recordCount == 0 else {
                         guard found.header.recordCount > 1 else { return found.header.maxTimestamp }
                         let record = try firstRecord(
-                            &cursor, found: found, atOrAfter: .none, from: offset, allowsEstimate: true)
+                            &cursor, found: found, atOrAfter: .none, from: offset,
+                            allowsEstimate: found.header.byteCount > maxExactBytes)
                         return record?.timestamp ?? found.header.maxTimestamp
                     }
                     next = try cursor.next(at: found.position + found.header.byteCount)
@@ -153,7 +156,7 @@ extension PartitionLog {
     }
 
     /// Returns a timestamp that is close to those of the batch's remaining records, or nil if they may differ widely.
-    /// The header has no minimum timestamp, so the leading records must show that the timestamps do not fall.
+    /// The header has no minimum timestamp, so a fall after the leading records goes unnoticed.
     private static func estimate(after leading: [TimestampedOffset], in header: BatchHeader) -> Timestamp? {
         guard leading.count > 1, let first = leading.first?.timestamp, first.milliseconds >= 0,
             leading.allSatisfy({ $0.timestamp >= first }), header.maxTimestamp >= first,

@@ -45,7 +45,7 @@ def test_instructions_per_record(cluster, tmp_path):
 
 
 def test_lag_times_and_offsets_do_not_read_whole_batches(cluster):
-    partitions, count, start = 3, 800, int(time.time() * 1000) - 1_000_000
+    partitions, count, start = 6, 800, int(time.time() * 1000) - 1_000_000
     martlet(cluster, "topic", "create", "t", "--partitions", str(partitions))
     lines = [json.dumps({"partition": partition, "timestamp": start, "value": "x" * 1000})
              for partition in range(partitions) for _ in range(count)]
@@ -57,7 +57,19 @@ def test_lag_times_and_offsets_do_not_read_whole_batches(cluster):
         assert started - 0.002 <= start / 1000 + row["lag_seconds"] <= time.time()
     rows = json.loads(martlet(cluster, "offsets", "t", "-o", "json").stdout)
     assert [(row["first_timestamp"], row["last_timestamp"]) for row in rows] == [(start, start)] * partitions
-    assert bytes_read(cluster) - before < 400_000
+    assert bytes_read(cluster) - before < 800_000
+
+
+def test_the_lag_time_of_a_backdated_record_in_a_large_batch_is_exact(cluster):
+    now = int(time.time() * 1000)
+    martlet(cluster, "topic", "create", "backdated", "--partitions", "1")
+    lines = [json.dumps({"timestamp": now - 3_600_000 * (index >= 500), "value": "x" * 100}) for index in range(1000)]
+    martlet(cluster, "produce", "backdated", "--input", "json", "--batch-size", "1000000", "--linger", "20s",
+            input="\n".join(lines))
+    martlet(cluster, "group", "reset", "late", "backdated", "--to-offset", "500", "--execute")
+    for flags in ([], ["--all-lag-times"]):
+        report = json.loads(martlet(cluster, "offsets", "-g", "late", "--sample", "10ms", "-o", "json", *flags).stdout)[0]
+        assert report["partitions"][0]["lag_seconds"] >= 3600
 
 
 def test_lag_time_is_exact_inside_a_large_batch(cluster):

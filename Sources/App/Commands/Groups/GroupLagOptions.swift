@@ -21,7 +21,7 @@ enum GroupLagOptions {
         ),
         OptionSpec("--topics", value: "TOPIC,…", help: "Show only these topics."),
         OptionSpec(
-            "--all-lag-times", "Show every LAG-TIME, even if that means downloading many batches from Apache Kafka."),
+            "--all-lag-times", "Show every LAG-TIME exactly, by downloading a batch from each lagging partition."),
     ]
 
     /// Prints the lag for the topics in `scope` plus those in `--topics`, or for all topics if none is given.

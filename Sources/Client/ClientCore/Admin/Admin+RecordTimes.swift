@@ -19,7 +19,7 @@ extension Admin {
     package typealias RecordPosition = (partition: TopicPartition, offset: Offset)
 
     /// Looks up a timestamp for each offset. If downloads would exceed `maxDownloadBytes`, the earlier offsets take
-    /// precedence.
+    /// precedence. Without a limit, all batches are downloaded, because a broker may report an estimate.
     package func recordTimestamps(
         _ offsets: [RecordPosition], maxDownloadBytes: Int, completion: @escaping (RecordTimestamps) -> Void
     ) {
@@ -30,7 +30,7 @@ extension Admin {
             // Each leader proceeds at its own pace, so that an unresponsive one affects only its own partitions.
             let budget = TimestampDownload.Budget(bytes: maxDownloadBytes, leaderCount: byLeader.count)
             gather(byLeader.sorted { $0.key < $1.key }) { entry, done in
-                queryTimestamps(entry.value, leader: entry.key) { reported in
+                queryTimestamps(maxDownloadBytes == .max ? [] : entry.value, leader: entry.key) { reported in
                     TimestampDownload(
                         self, leader: entry.key, positions: entry.value, known: reported, budget: budget,
                         completion: done
@@ -51,7 +51,8 @@ extension Admin {
     private func queryTimestamps(
         _ positions: [RecordPosition], leader: NodeId, completion: @escaping ([TopicPartition: Timestamp?]) -> Void
     ) {
-        runsKafka(leader, topic: positions.first?.partition.topic) { isKafka in
+        guard let first = positions.first else { return completion([:]) }
+        runsKafka(leader, topic: first.partition.topic) { isKafka in
             guard case .success(false) = isKafka else { return completion([:]) }
             var request = DescribeConfigsRequest()
             for topic in byTopic(positions.map { ($0.partition, $0.offset) }) {

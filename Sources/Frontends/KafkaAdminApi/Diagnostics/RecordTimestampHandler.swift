@@ -19,6 +19,8 @@ enum RecordTimestampHandler {
     private static let keyPrefix = "at="
     /// How long one query may occupy a pool thread, not counting its last read.
     private static let timeLimit: Duration = .seconds(2)
+    /// One query's limit for the batches that it reads whole, although their first records allow an estimate.
+    private static let maxExactBytes = 4 << 20
 
     private struct Lookup: Sendable {
         var partition: Int32
@@ -38,12 +40,15 @@ enum RecordTimestampHandler {
         let clock = call.shard.node.environment.clock
         let work: @Sendable () -> [DiagnosticQueries.Result] = {
             let deadline = clock.now + timeLimit
+            let exactBytes = maxExactBytes / max(1, topics.reduce(0) { $0 + $1.lookups.count })
             return topics.map { topic in
-                let entries = topic.lookups.compactMap { clock.now < deadline ? entry(for: $0) : nil }
+                let entries = topic.lookups.compactMap {
+                    clock.now < deadline ? entry(for: $0, maxExactBytes: exactBytes) : nil
+                }
                 return DiagnosticRpc.search.result(name: topic.name, entries: entries)
             }
         }
-        call.runOnPool(work, completion: completion)
+        call.runOnPool(for: .searches, work, completion: completion)
     }
 
     /// Returns at most one lookup for each partition that this node leads.
@@ -62,13 +67,13 @@ enum RecordTimestampHandler {
         return lookups
     }
 
-    private static func entry(for lookup: Lookup) -> DiagnosticRpc.Entry? {
+    private static func entry(for lookup: Lookup, maxExactBytes: Int) -> DiagnosticRpc.Entry? {
         let log = lookup.replica.log
         let limit = lookup.replica.highWatermark
         // The log only estimates the timestamps of records in tiered storage.
         guard lookup.offset >= log.localStartOffset, lookup.offset < limit else { return nil }
         do throws(StorageError) {
-            let time = try log.timestamp(ofRecordAt: lookup.offset, limit: limit)
+            let time = try log.timestamp(ofRecordAt: lookup.offset, limit: limit, maxExactBytes: maxExactBytes)
             return ("time.\(lookup.partition)", time.map { "\($0.milliseconds)" } ?? "")
         } catch {
             return nil
