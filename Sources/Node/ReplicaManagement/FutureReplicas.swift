@@ -263,7 +263,7 @@ package struct FutureReplicas: Sendable {
     }
 
     private func append(_ batches: [RecordBatch], to log: PartitionLog) throws(StorageError) {
-        var plan = log.planReplicated(batches, at: local.environment.clock.now)
+        var plan = log.planReplicated(batches, at: local.environment.clock.now, historyEnd: Offset(.max))
         do throws(StorageError) {
             try log.write(&plan)
         } catch {

@@ -37,6 +37,8 @@ extension PartitionLog {
         /// The size of the active segment before this append.
         let firstPosition: Int
         let now: Instant
+        /// Batches below this offset were produced some time ago, and are only being copied.
+        var historyEnd = Offset.zero
         private(set) var newTail: LogTail
         /// The segments that `write` has created.
         var segments: [Segment] = []
@@ -96,7 +98,7 @@ extension PartitionLog {
             let id = batch.header.producerId
             replacedProducers.append((id, producers.producers[id]))
             touchesTransactions = touchesTransactions || batch.header.isTransactional
-            return producers.record(batch, at: now)
+            return producers.record(batch, at: batch.header.baseOffset < historyEnd ? nil : now)
         }
     }
 
@@ -150,11 +152,13 @@ extension PartitionLog {
     }
 
     /// Plans an append of batches whose offsets a leader has already assigned (replication and the metadata log).
-    /// `write` rejects the plan if the offsets are out of order.
-    package func planReplicated(_ batches: [RecordBatch], at now: Instant) -> AppendPlan {
+    /// `write` rejects the plan if the offsets are out of order. The producers of batches below `historyEnd` do not
+    /// displace those that are writing now.
+    package func planReplicated(_ batches: [RecordBatch], at now: Instant, historyEnd: Offset = .zero) -> AppendPlan {
         let configuration = configuration
         return writer.withLock { writer in
             var plan = AppendPlan(for: batches.count, after: writer.tail, at: now)
+            plan.historyEnd = historyEnd
             for batch in batches {
                 plan.add(batch, configuration: configuration, producers: &writer.producers)
                 writer.permits.remove(for: batch, origin: .trusted)

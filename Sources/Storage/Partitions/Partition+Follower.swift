@@ -96,7 +96,7 @@ extension Partition {
             applyLeaderOffsets(response)
             return end(.failed(.file(FileError(.noSpace, operation: "append", path: directory.path))))
         }
-        var plan = log.planReplicated(response.batches, at: loop.now)
+        var plan = log.planReplicated(response.batches, at: loop.now, historyEnd: response.highWatermark)
         do {
             try log.write(&plan)
         } catch {

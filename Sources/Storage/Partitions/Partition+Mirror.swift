@@ -78,7 +78,7 @@ extension Partition {
         guard directory.reserveSpace(byteCount, priority: spacePriority) else {
             return reject(.storage(.file(FileError(.noSpace, operation: "append", path: directory.path))))
         }
-        var plan = log.planReplicated(batches, at: loop.now)
+        var plan = log.planReplicated(batches, at: loop.now, historyEnd: Offset(.max))
         do {
             try log.write(&plan)
         } catch {

@@ -44,10 +44,7 @@ extension PartitionLog {
 
     /// The limit for rebuilding this log's producer state; nil if the log is not charged to a budget.
     func makeProducerReplayLimit() -> ProducerReplayLimit? {
-        writer.withLock { writer in
-            let bytes = writer.producers.chargedBytes
-            return writer.producerCharge.map { ProducerReplayLimit($0.memory, replacedBytes: bytes) }
-        }
+        writer.withLock { $0.producerCharge.map { ProducerReplayLimit($0.memory) } }
     }
 }
 

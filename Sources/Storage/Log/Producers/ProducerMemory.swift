@@ -57,16 +57,19 @@ package final class ProducerMemory: Sendable {
 
     /// Charges the producer state of a loaded log to the budget for as long as the log exists. May block.
     package func register(_ log: PartitionLog) {
-        members.withLock { members in
-            if members.count % 256 == 0 { members.removeAll { $0.log == nil } }
-            members.append(Member(log: log))
+        // A running eviction would make up for this log's charge at the expense of the logs that it knows.
+        evictionLock.withLock { _ in
+            members.withLock { members in
+                if members.count % 256 == 0 { members.removeAll { $0.log == nil } }
+                members.append(Member(log: log))
+            }
+            log.writer.withLock { writer in
+                writer.producerCharge = ProducerCharge(self)
+                writer.chargeProducers()
+            }
+            // During startup, the pool is busy loading logs.
+            evict()
         }
-        log.writer.withLock { writer in
-            writer.producerCharge = ProducerCharge(self)
-            writer.chargeProducers()
-        }
-        // During startup, the pool is busy loading logs.
-        if usedBytes > threshold { evictionLock.withLock { _ in evict() } }
     }
 
     /// The usage above which producers are evicted.

@@ -1,14 +1,16 @@
 // Limits the producer state of a log while it is rebuilt from a snapshot and the batches that follow. These may hold
 // far more producers than fit in memory, including those that were evicted before.
 //
-// All logs that are being loaded together get the unused part of the producers' share, but at least a quarter of the
-// share, because their producers may be more recent than those of the open logs. `ProducerMemory.register` then evicts
-// across all logs.
+// A loading log may use a whole share of its own, because its producers may be more recent than all others.
+// `ProducerMemory.register` then evicts across all logs.
 
 import Basics
 import Synchronization
 
 package final class ProducerReplayLimit: Sendable {
+    /// The limit for all logs that are being loaded together, in shares.
+    private static let maxLoadingShares = 4
+
     private struct State {
         /// This log's part of `ProducerMemory.loadingBytes`.
         var bytes = 0
@@ -17,14 +19,12 @@ package final class ProducerReplayLimit: Sendable {
     }
 
     private let memory: ProducerMemory
-    private let replacedBytes: Int
     /// Nil after `finish`.
     private let state = Mutex<State?>(State())
 
-    /// `replacedBytes` is the charge for the state that the rebuilt one will replace. The caller must call `finish`.
-    package init(_ memory: ProducerMemory, replacedBytes: Int = 0) {
+    /// The caller must call `finish`.
+    package init(_ memory: ProducerMemory) {
         self.memory = memory
-        self.replacedBytes = replacedBytes
         memory.loadingCount.add(1, ordering: .relaxed)
     }
 
@@ -38,7 +38,7 @@ package final class ProducerReplayLimit: Sendable {
         }
     }
 
-    /// Evicts the oldest quarter of `states` if the loading logs exceed their allowance, and this one its part of it.
+    /// Evicts the oldest quarter of `states` if it exceeds a share, or its part of the limit for all loading logs.
     func enforce(on states: inout ProducerStates) {
         let bytes = states.chargedBytes
         guard bytes > 0, isExceeded(by: bytes) else { return }
@@ -53,9 +53,9 @@ package final class ProducerReplayLimit: Sendable {
             guard let known = state else { return false }
             state?.bytes = bytes
             let total = memory.loadingBytes.add(bytes - known.bytes, ordering: .relaxed).newValue
-            let allowance = max(memory.maxBytes / 4, memory.maxBytes - memory.usedBytes + replacedBytes)
+            let allowance = memory.maxBytes * ProducerReplayLimit.maxLoadingShares
             let part = allowance / memory.loadingCount.load(ordering: .relaxed)
-            return total > allowance && bytes > max(part, known.minBytes)
+            return bytes > known.minBytes && (bytes > memory.maxBytes || total > allowance && bytes > part)
         }
     }
 }

@@ -37,7 +37,7 @@ package struct ProducerStates: Sendable {
         /// Timestamp of the last batch.
         package var lastTimestamp: Timestamp = .none
         /// Orders producers for eviction: the monotonic time of the last append, in nanoseconds. If the last batch
-        /// predates this process, it is a negative number that increases with the log's timestamps.
+        /// was replayed or copied later, it is a negative number that increases with the log's timestamps.
         var lastUse = Int64.min
         /// The time of the first `expire` call after the last batch. It keeps an active producer with old timestamps
         /// from expiring. Nil until that call, and `Timestamp.none` if the last batch predates this process.
@@ -87,7 +87,7 @@ package struct ProducerStates: Sendable {
     private var firstMarker: Offset?
     /// The sum of the producers' `byteCount`.
     private var byteCount = 0
-    /// The highest timestamp of the batches that predate this process, or 0.
+    /// The highest timestamp of the batches that were replayed or copied later, or 0.
     private var newestReplayed: Int64 = 0
     private let replayLimit: ProducerReplayLimit?
 
@@ -200,10 +200,11 @@ package struct ProducerStates: Sendable {
     // MARK: Updates
 
     /// Updates the state for a batch whose offset has been assigned. `isReplay` means that the batch predates this
-    /// process. Returns the transaction that the batch aborts, if any.
+    /// process. `now` is nil for a batch that was not just produced, which makes its producer an early candidate for
+    /// eviction. Returns the transaction that the batch aborts, if any.
     @discardableResult
     package mutating func record(
-        _ batch: RecordBatch, isReplay: Bool = false, at now: Instant = Instant(nanoseconds: 0)
+        _ batch: RecordBatch, isReplay: Bool = false, at now: Instant? = nil
     ) -> AbortedTransaction? {
         let header = batch.header
         guard header.hasProducerId else { return nil }
@@ -217,8 +218,8 @@ package struct ProducerStates: Sendable {
         }
         producer.lastTimestamp = header.maxTimestamp
         producer.lastSeen = isReplay ? Timestamp.none : nil
-        if isReplay { newestReplayed = max(newestReplayed, header.maxTimestamp.milliseconds) }
-        producer.lastUse = isReplay ? Int64.min + newestReplayed : now.nanoseconds
+        if now == nil { newestReplayed = max(newestReplayed, header.maxTimestamp.milliseconds) }
+        producer.lastUse = now?.nanoseconds ?? Int64.min + newestReplayed
         var aborted: AbortedTransaction?
         if let marker {
             aborted = completeTransaction(&producer, header: header, marker: marker)

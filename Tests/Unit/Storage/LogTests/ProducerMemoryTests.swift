@@ -113,6 +113,29 @@ import Testing
         #expect(kept == [1] + Array(1601 - Int64(kept.count)..<1600))
     }
 
+    @Test func `copied history does not displace live producers`() throws {
+        let live = try open("live")
+        let copy = try open("copy")
+        try append(firstBatches(0..<300), to: live)
+        var batches = try firstBatches(1000..<2000)
+        for index in batches.indices { batches[index].assignOffset(Offset(Int64(index)), epoch: LeaderEpoch(0)) }
+        var plan = copy.planReplicated(batches, at: now + .seconds(1), historyEnd: Offset(1000))
+        try copy.write(&plan)
+        copy.publish(plan)
+        #expect(ids(live).count == 300 && usedBytes <= Self.share)
+    }
+
+    @Test func `a log that loads later keeps its newer producers`() throws {
+        try append(firstBatches(0..<400), to: try openLog(root.path + "/old").log)
+        try append(firstBatches(0..<300, timestamp: 9000), to: try openLog(root.path + "/new").log)
+        let logs = try ["old", "new"].map { name -> PartitionLog in
+            let log = try load(name, isClean: false)
+            memory.register(log)
+            return log
+        }
+        #expect(ids(logs[1]).count == 300 && usedBytes <= Self.share)
+    }
+
     @Test func `a truncation keeps the producers that fit, and their place in the eviction order`() throws {
         let older = try open("older")
         let log = try open("log")
