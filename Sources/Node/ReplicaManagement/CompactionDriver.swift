@@ -157,6 +157,7 @@ extension LocalReplicas {
         var run: CompactionRun?
         handlingCompactionErrors(partition.log) { () throws(StorageError) in
             // Compaction leaves offset gaps, which recovery accepts only below the checkpointed recovery point.
+            // The records that replace older values must also be readable after a crash.
             if !directory.hasCheckpointed(range.end, of: id, topicId: partition.topicId) {
                 try self.writeCheckpoints(of: directory)
             }

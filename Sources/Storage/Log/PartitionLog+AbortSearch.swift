@@ -1,6 +1,6 @@
 // Finds the next segment with an abort marker. Most logs have none, so a `read_committed` consumer that lags would
 // visit all later segments for every fetch. The log therefore remembers a range of segments without markers. Retention
-// and compaction only remove markers, so the range stays valid until a truncation.
+// and compaction only remove markers, so the range stays valid until a truncation or a move.
 
 import Basics
 import Synchronization

@@ -41,6 +41,7 @@ extension PartitionLog {
             }
             readers.withLock { readers in
                 readers.location = location
+                readers.withoutAborts.offsets = Offset.zero..<Offset.zero
                 readers.published.segments = view.segments
                 readers.published.activeSize = view.activeSize
                 readers.published.hasRemoteRecords = view.hasRemoteRecords

@@ -19,6 +19,7 @@ extension PartitionLog {
     ///
     /// `saveRecoveryPoint` is called before any file changes if synced records are removed. Without it, a crash during
     /// the truncation can leave a log that ends below its checkpointed recovery point, which startup reports as a loss.
+    /// On a full disk, the truncation accepts that risk, because it may be what frees the space.
     ///
     /// The log is never truncated below its first local segment; that takes `truncateFully`.
     package func truncate(
@@ -35,7 +36,11 @@ extension PartitionLog {
             for segment in view.segments[point.segment...] { segment.invalidatePaths() }
             try truncating { () throws(StorageError) in
                 lowerEnd(to: point)
-                if removesSynced { try saveRecoveryPoint() }
+                do throws(StorageError) {
+                    if removesSynced { try saveRecoveryPoint() }
+                } catch {
+                    guard error.isOutOfResources else { throw error }
+                }
                 try removeFiles(after: point, file: active)
                 adoptState(try reload(from: min(startOffset, point.end)))
             }

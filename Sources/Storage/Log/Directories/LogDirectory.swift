@@ -62,8 +62,8 @@ package final class LogDirectory: Sendable {
         var recoveryPoints = CachedCheckpoint(name: LogDirectory.recoveryPoints)
         var highWatermarks = CachedCheckpoint(name: LogDirectory.highWatermarks)
         var startOffsets = CachedCheckpoint(name: LogDirectory.startOffsets)
-        /// The content of `recoveryPoints`.
-        var recoveryPointOffsets: OffsetCheckpoint?
+        /// The content of the three files.
+        var collected: Checkpoints?
         /// The `version` with which the offsets were last collected.
         var version: Int?
         var refreshedAt = Timestamp(milliseconds: 0)
@@ -378,9 +378,8 @@ package final class LogDirectory: Sendable {
             }
             if version == nil || version != written.version {
                 let found = collect()
-                let recoveryPoints = OffsetCheckpoint(found.recoveryPoints, topicIds: found.topicIds)
-                written.recoveryPoints.update(recoveryPoints)
-                written.recoveryPointOffsets = recoveryPoints
+                written.collected = found
+                written.recoveryPoints.update(OffsetCheckpoint(found.recoveryPoints, topicIds: found.topicIds))
                 written.highWatermarks.update(OffsetCheckpoint(found.highWatermarks, topicIds: found.topicIds))
                 written.startOffsets.update(OffsetCheckpoint(found.startOffsets, topicIds: found.topicIds))
                 written.version = version
@@ -396,11 +395,16 @@ package final class LogDirectory: Sendable {
         }
     }
 
-    /// Whether the checkpointed recovery point of a log is known to be at least `offset`. Waits for a running write.
+    /// Whether a log's checkpointed recovery point and high watermark are known to be at least `offset`. Waits for a
+    /// running write.
     package func hasCheckpointed(_ offset: Offset, of partition: TopicPartition, topicId: Uuid) -> Bool {
-        let durable = checkpointLock.withLock { $0.recoveryPoints.isWritten ? $0.recoveryPointOffsets : nil }
-        guard let durable else { return false }
-        return durable.topicIds[partition.topic] == topicId && durable.offsets[partition] ?? .none >= offset
+        let durable = checkpointLock.withLock {
+            $0.recoveryPoints.isWritten && $0.highWatermarks.isWritten ? $0.collected : nil
+        }
+        guard let durable, durable.topicIds[partition.topic] == topicId,
+            let recoveryPoint = durable.recoveryPoints[partition], let highWatermark = durable.highWatermarks[partition]
+        else { return false }
+        return min(recoveryPoint, highWatermark) >= offset
     }
 
     /// Writes the cleaner offset checkpoint, which changes only after a compaction.

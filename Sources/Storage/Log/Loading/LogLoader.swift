@@ -148,6 +148,8 @@ package struct LogLoader {
             if let producers, !segments.isEmpty, !files.snapshots.contains(base) {
                 missingSnapshots.append((base, producers))
             }
+            // A trusted segment is not replayed, so the state from an earlier scan ends here.
+            if isTrusted { producers = nil }
             let mayResume = firstScannedBase == base && !isClean
             let checkpoint = mayResume ? try readRecoveryCheckpoint(from: base, in: files) : nil
             let loaded = try loadSegment(base, next: next, isDurable: isTrusted, checkpoint: checkpoint, files: files)
@@ -323,7 +325,11 @@ package struct LogLoader {
     private func isDurable(_ base: Offset, next: Offset?, files: PartitionFileListing) throws(StorageError) -> Bool {
         // A segment that ends at the recovery point may have been synced while it was active, without its indexes.
         guard isClean || (next.map { $0 < recoveryPoint } ?? false) else { return false }
-        guard files.withTransactionIndex.contains(base) else { return true }
+        guard files.withTransactionIndex.contains(base) else {
+            // Without the other indexes, the absence of this one does not show that nothing was aborted.
+            guard !files.indexed.contains(base) else { return true }
+            return try fileSystem.storage.attributes(directory + "/" + SegmentFiles.name(base, kind: .log))?.size == 0
+        }
         let content = try index(base, kind: .transactionIndex)
         return (try? TransactionIndex.decode(content)) != nil
     }

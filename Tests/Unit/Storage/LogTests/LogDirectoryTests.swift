@@ -50,8 +50,10 @@ import Testing
         #expect(!directory.hasCheckpointed(.zero, of: id, topicId: topicId))
         var written = LogDirectory.Checkpoints()
         written.topicIds["orders"] = topicId
-        for point in [Offset(9), Offset(4)] {
-            written.recoveryPoints[id] = point
+        for (recoveryPoint, highWatermark) in [(Offset(9), Offset(12)), (Offset(6), Offset(4))] {
+            let point = min(recoveryPoint, highWatermark)
+            written.recoveryPoints[id] = recoveryPoint
+            written.highWatermarks[id] = highWatermark
             try directory.write { written }
             #expect(directory.hasCheckpointed(point, of: id, topicId: topicId))
             #expect(!directory.hasCheckpointed(point + 1, of: id, topicId: topicId))

@@ -62,6 +62,34 @@ private let segmentName = "00000000000000000000"
 private let maxTailEntries = 2 * (512 + 32)
 
 @Suite struct RecoveryCheckpointTests {
+    @Test func aSegmentWithoutIndexFilesGetsItsAbortedTransactionsBack() throws {
+        let disk = IndexedLog()
+        disk.configuration.segmentBytes = 1024
+        let log = try disk.open()
+        _ = try log.append([makeTransactional(["a"], (1, 0, 0)), makeMarker((1, 0), isCommit: false)], epoch: 0)
+        try log.appendNumbers(50)
+        let openStart = log.endOffset
+        _ = try log.append([makeTransactional(["b"], (2, 0, 0))], epoch: 0)
+        try log.close()
+        for suffix in [".index", ".timeindex", ".txnindex"] {
+            try disk.files.remove(disk.directory.path + "/" + segmentName + suffix)
+        }
+        let loaded = try disk.open(isClean: true, recoveryPoint: log.endOffset.rawValue)
+        #expect(try loaded.abortedTransactions(in: .zero..<loaded.endOffset).map(\.firstOffset) == [.zero])
+        #expect(loaded.view.segments.count > 2 && loaded.firstUnstableOffset == openStart)
+    }
+
+    @Test func aTruncationProceedsIfTheDiskHasNoSpaceForTheRecoveryPoint() throws {
+        let disk = IndexedLog()
+        let log = try disk.open()
+        try log.appendNumbers(10)
+        try log.sync()
+        let end = try log.truncate(to: Offset(4)) { () throws(StorageError) in
+            throw .file(FileError(.noSpace, operation: "write", path: "checkpoint"))
+        }
+        #expect(end == Offset(4) && !log.needsTruncationRetry)
+    }
+
     @Test func onlyTheTailOfAnIndexIsInMemory() throws {
         let disk = IndexedLog()
         let log = try disk.open()
