@@ -285,7 +285,10 @@ def test_an_accepted_stale_copy_of_a_live_topic_is_not_stopped_again(make_broker
     for copied in (1, 31, 46, 61):
         until(lambda copied=copied: offset_range(target, "t")[1] > copied or mirror.partitions("t")[0]["state"] == "stale")
         for _ in range(5):
+            end = offset_range(source, "t")[1]
             write()
+            if offset_range(target, "t")[1] >= end:
+                pytest.skip("the writer was too slow; a copy that has caught up may rightly stop again")
     mirror.run("resume", "--throttle", "100M")
     mirror.wait_until_caught_up()
 

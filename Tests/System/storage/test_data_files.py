@@ -566,7 +566,8 @@ def test_files_from_a_full_workload_match_the_documented_format(make_broker, tmp
     counts, contents = compare_every_file(broker.directory, tmp_path)
     assert min(counts[kind] for kind in ("log", "index", "timeindex", "snapshot")) > 35, counts
     # Only a controller with other voters stores its committed offset, and markers are temporary.
-    assert set(counts) == {kind for kind, _ in data_files.KINDS} - {"txnindex", "committed", "marker"}, counts
+    # Recovery checkpoints are written on a timer, so they may be absent.
+    assert set(counts) | {"recovery"} == {kind for kind, _ in data_files.KINDS} - {"txnindex", "committed", "marker"}, counts
     partitions = check_log_dir(broker.directory, contents, INTERVAL, alive_after=started)
     # The offsets topic exists because the consumers belong to groups.
     assert sorted({topic for topic, _ in partitions} - {OFFSETS}) == sorted([METADATA, *kept])

@@ -1,4 +1,5 @@
 """Replication, failover and validation do not wait for unrelated syncs and reads. The slow operations hang until released."""
+import glob
 import os
 import select
 import shutil
@@ -149,7 +150,8 @@ def test_the_number_of_syncs_does_not_grow_with_the_number_of_topics(start_nodes
         """Counts the syncs until the node has opened exactly `logs`."""
         before = disk.syncs
         action()
-        until(lambda: {path.parent.name for path in node.directory.glob("*-0/*.log")} == {f"{name}-0" for name in logs})
+        until(lambda: {path.split("/")[0] for path in glob.glob("*-0/*.log", root_dir=node.directory)}
+              == {f"{name}-0" for name in logs})
         return disk.syncs - before
 
     assert count_syncs(lambda: admin.create(*moved, *deleted, on=[1, 2]), moved + deleted) == 2
