@@ -41,10 +41,14 @@ package final class AmqpAcknowledgements {
         let link = AmqpLink("worker", to: scenario.machine, onEvent: scenario.handle)
         guard simulator.run(seconds: 60, until: { scenario.tags.count == queueCount }) else { return nil }
         simulator.pass(seconds: 1)
-        let start = simulator.now
+        // A flush period that ends among the first few acknowledgements would rightly flush them alone.
+        let period: Int64 = 20_000_000
+        let start = (simulator.now / period + 1) * period
         let formerCount = scenario.storedCount
         for (index, tag) in scenario.tags.enumerated() {
-            link.after(Int64(index) * 1_000_000) { link.send(.ack, fields: AmqpFields().number(tag, width: 8).bits(0)) }
+            link.after(start - simulator.now + Int64(index) * 1_000_000) {
+                link.send(.ack, fields: AmqpFields().number(tag, width: 8).bits(0))
+            }
         }
         guard simulator.run(seconds: 5, until: { scenario.storedCount > formerCount }) else { return nil }
         let first = simulator.now
