@@ -316,7 +316,8 @@ def test_dedicated_controller_and_broker_only_node_rejoin_with_empty_disks(make_
     wipe(broker, controllers[0])
     start(broker, controllers[0])
     logged(broker, "waiting for node 2")
-    assert "waiting for node 2" in health_of(broker)
+    # If the surviving controller was the leader, the broker follows it, and reports no wait, until it resigns.
+    until(lambda: "waiting for node 2" in health_of(broker), 60)
     start(controllers[1])
     serve(broker)
     logged(controllers[0], "this controller votes again")

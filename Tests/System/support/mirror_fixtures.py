@@ -33,7 +33,10 @@ def run(cluster, *args, code=0, **options):
 def admin(cluster):
     """Returns an admin client that lives as long as `cluster`."""
     if not hasattr(cluster, "admin_client"):
-        cluster.admin_client = AdminClient({"bootstrap.servers": cluster.address, "log_level": 0, "reconnect.backoff.max.ms": 200})
+        # When librdkafka bootstraps again after a restart, it can drop a FindCoordinator request without retrying it.
+        cluster.admin_client = AdminClient({
+            "bootstrap.servers": cluster.address, "log_level": 0, "reconnect.backoff.max.ms": 200,
+            "metadata.recovery.strategy": "none"})
     return cluster.admin_client
 
 
