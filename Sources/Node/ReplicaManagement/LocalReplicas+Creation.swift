@@ -5,7 +5,8 @@
 // `reserveNewReplicas` adds them to `State.creations`, `createInBackground` creates them, and the next `apply` removes
 // them from there and opens their logs. Nothing else touches a partition's path while it has an entry.
 //
-// `apply` itself creates whatever is still missing: at startup, after a failure, and if the path was still in use.
+// A topic that reuses a name is reserved by `apply`, once the path is free. `apply` itself creates whatever is still
+// missing: at startup and after a failure.
 
 import Basics
 import ClusterImage
@@ -43,11 +44,23 @@ extension LocalReplicas {
     func reserveNewReplicas(
         _ image: ClusterImage, changedTopics: MetadataDriver.ChangedTopics, before: ClusterView
     ) -> [NewReplica] {
-        guard state.withLock({ $0.isRegistered }), image.brokers[localId]?.incarnation == incarnation else { return [] }
         let ids = changedTopics.includesAllTopics ? Set(image.topics.keys) : changedTopics.topics
-        let replicas = placeNewReplicas(of: ids.sorted().compactMap { image.topics[$0] }) { topic, index in
+        return reserveReplicas(of: ids, in: image) { topic, index in
             before.byId[topic.id]?.image.partitions[index]?.replicas.contains(localId) != true
-        }.filter { !directories[$0.directory].health.isOffline }
+        }
+    }
+
+    /// Like `reserveNewReplicas`, for the topics that replace deleted ones with these names.
+    func reserveSuccessors(of names: [String], in image: ClusterImage) -> [NewReplica] {
+        reserveReplicas(of: Set(names.compactMap { image.topicIds[$0] }), in: image) { _, _ in true }
+    }
+
+    private func reserveReplicas(
+        of ids: Set<Uuid>, in image: ClusterImage, where isCandidate: (TopicImage, Int32) -> Bool
+    ) -> [NewReplica] {
+        guard state.withLock({ $0.isRegistered }), image.brokers[localId]?.incarnation == incarnation else { return [] }
+        let replicas = placeNewReplicas(of: ids.sorted().compactMap { image.topics[$0] }, where: isCandidate)
+            .filter { !directories[$0.directory].health.isOffline }
         state.withLock { state in
             for replica in replicas { state.creations[replica.id] = Creation(replica: replica) }
         }
@@ -77,8 +90,8 @@ extension LocalReplicas {
     }
 
     /// Ends the creations that are no longer running, and returns the topics that must be updated to open their logs.
-    /// Deletes the new directories that `image` no longer needs.
-    func finishCreations(_ image: ClusterImage) -> Set<Uuid> {
+    /// Deletes the new directories that `image` no longer needs, and returns their topics' names.
+    func finishCreations(_ image: ClusterImage) -> (topicIds: Set<Uuid>, deletedNames: [String]) {
         var topicIds: Set<Uuid> = []
         var obsolete: [NewReplica] = []
         state.withLock { state in
@@ -94,7 +107,7 @@ extension LocalReplicas {
             }
         }
         deleteUnopened(obsolete.sorted { $0.id < $1.id })
-        return topicIds
+        return (topicIds, obsolete.map(\.id.topic))
     }
 
     // MARK: Batches

@@ -188,15 +188,19 @@ package final class LocalReplicas: Sendable {
     // MARK: Metadata
 
     /// Creates, opens and deletes logs and updates roles to match `image`, and returns the resulting view. Unchanged
-    /// topics are reused from `before`.
-    func apply(_ image: ClusterImage, changedTopics: MetadataDriver.ChangedTopics, before: ClusterView) -> ClusterView {
+    /// topics are reused from `before`. `onReserved` must pass its replicas to `createInBackground`.
+    func apply(
+        _ image: ClusterImage, changedTopics: MetadataDriver.ChangedTopics, before: ClusterView,
+        onReserved: ([NewReplica]) -> Void
+    ) -> ClusterView {
         var byId = before.byId
         let isFirstWithRegistration = updateRegistration(image)
         var ids =
             changedTopics.includesAllTopics || isFirstWithRegistration
             ? Set(image.topics.keys).union(before.byId.keys) : changedTopics.topics
         ids.formUnion(detachOfflineReplicas())
-        ids.formUnion(finishCreations(image))
+        let creations = finishCreations(image)
+        ids.formUnion(creations.topicIds)
         ids.formUnion(
             state.withLock { state in
                 defer { state.topicsToRetry = [] }
@@ -208,8 +212,8 @@ package final class LocalReplicas: Sendable {
             ids.formUnion(unsynced.map(\.id))
         }
         // Process deletions first, because a new topic may reuse a deleted topic's name.
-        deleteTopics(
-            ids.sorted().filter { image.topics[$0] == nil }.compactMap { byId.removeValue(forKey: $0) }, image: image)
+        let deleted = ids.sorted().filter { image.topics[$0] == nil }.compactMap { byId.removeValue(forKey: $0) }
+        deleteTopics(deleted, image: image)
         if isFirstWithRegistration { renameStrayReplicas(image) }
         deleteQuarantined(image)
         // Until then, `before` may show the state of an earlier process.
@@ -220,6 +224,7 @@ package final class LocalReplicas: Sendable {
             for topic in topics { openIgnored(of: topic, image: image) }
         }
         deleteReassignedReplicas(of: topics, before: before)
+        if wasRegistered { onReserved(reserveSuccessors(of: deleted.map(\.name) + creations.deletedNames, in: image)) }
         createMissingDirectories(of: topics.map(withoutIgnoredLogs), image: image, before: before)
         // A broker joining or leaving changes many partitions but no settings, so avoid recomputing their
         // configurations.

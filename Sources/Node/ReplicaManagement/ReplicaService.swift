@@ -216,8 +216,12 @@ package final class ReplicaService: Sendable {
         // The size of a queue's segments depends on its disk.
         if !hasAppliedImage.exchange(true, ordering: .relaxed) { measureSpace() }
         defer { node.memory.setReplicaCount(local.state.withLock { $0.replicas.count }) }
-        let applied = local.apply(
-            next.image ?? before.image, changedTopics: next.changedTopics, before: before)
+        let image = next.image ?? before.image
+        let applied = local.apply(image, changedTopics: next.changedTopics, before: before) { replicas in
+            local.createInBackground(replicas, image: image, on: node.controllerLoop) { _ in
+                self.reapplyImage(isUrgent: false)
+            }
+        }
         let view = ClusterView(applied, frontendState: indexer?(applied, before))
         let observers = state.withLock { state in
             precondition(state.isApplying && state.view === before, "metadata images must be applied one at a time")

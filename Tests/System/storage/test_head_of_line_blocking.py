@@ -123,9 +123,11 @@ def test_failover_does_not_wait_for_the_creation_of_topics(start_nodes, disk):
     controller, victim, heir = start_nodes(3)
     admin, client = Client(controller), Client(heir)
     admin.create("live", on=[2, 3])
-    until(lambda: Client(victim).write("live") == 0)
+    admin.create("new-recreated", on=[3])
+    until(lambda: Client(victim).write("live") == client.write("new-recreated") == 0)
     hang_syncs(disk, "/new-", lambda: admin.create("new-kept", "new-deleted", "new-replaced", on=[3]))
-    admin.create("new-later", on=[3])
+    admin.delete("new-recreated")
+    admin.create("new-later", "new-recreated", on=[3])
     victim.kill()
     until(lambda: client.write("live") == 0, 20, "the failover waits for the new directories")
     assert client.write("new-kept") == client.write("new-later") == NOT_LEADER
@@ -134,7 +136,7 @@ def test_failover_does_not_wait_for_the_creation_of_topics(start_nodes, disk):
     admin.create("new-replaced", on=[3])
     until(lambda: client.write("new-deleted") != NOT_LEADER and client.write("new-replaced") == NOT_LEADER)
     disk.syncs_hang = 0
-    for topic in ("new-kept", "new-later", "new-replaced"):
+    for topic in ("new-kept", "new-later", "new-replaced", "new-recreated"):
         until(lambda: client.write(topic) == 0)  # noqa: B023
     until(lambda: not (heir.directory / "new-deleted-0").exists())
     assert " ERROR " not in heir.log.read_text().upper()
