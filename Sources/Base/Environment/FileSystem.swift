@@ -157,16 +157,14 @@ extension File {
     package func isCached(_ range: Range<Int>) -> Bool? { nil }
 }
 
-/// A read-only memory mapping of the start of a file. `copy` and `load` throw on disk failure or if the file has been
+/// A read-only memory mapping of the start of a file. Reads throw on disk failure or if the file has been
 /// truncated.
 package protocol FileMapping: AnyObject, Sendable {
     var count: Int { get }
     /// Copies `count` bytes at `position` to the start of `memory`. The range must lie within the mapping.
     func copy(at position: Int, count: Int, into memory: Memory) throws(FileError)
-    /// Reads the big-endian integer at `position`.
-    func load<Value: FixedWidthInteger & BitwiseCopyable>(
-        _ type: Value.Type, at position: Int
-    ) throws(FileError) -> Value
+    /// Reads the big-endian integer at `position`. Not generic, because a call through the protocol is not specialized.
+    func loadUInt64(at position: Int) throws(FileError) -> UInt64
     /// Whether the whole range is in memory, so that a read would not block. The kernel may evict it at any time.
     func isResident(_ range: Range<Int>) -> Bool
 }

@@ -12,6 +12,19 @@ import Records
 import Synchronization
 
 extension PartitionLog {
+    /// The lock around `WriterState`. It is an object of its own so that `ProducerMemory` needs no weak reference to the
+    /// log, which would make every retain of the log several times as expensive.
+    final class Writer: Sendable {
+        private let state: Mutex<WriterState>
+
+        init(_ state: WriterState) { self.state = Mutex(state) }
+
+        @inline(__always)
+        func withLock<Result: Sendable>(_ body: (inout WriterState) -> Result) -> Result {
+            state.withLock { body(&$0) }
+        }
+    }
+
     /// The state needed for the next append. The append lane's holder locks it to plan, write and publish; any thread
     /// may lock it to read producer state.
     struct WriterState: Sendable {

@@ -42,7 +42,7 @@ package final class PartitionLog: Sendable {
     package let partition: TopicPartition
     let handles: SegmentHandles?
 
-    let writer: Mutex<WriterState>
+    let writer: Writer
     let readers: Mutex<ReaderState>
     let durability: Mutex<DurabilityState>
 
@@ -67,7 +67,7 @@ package final class PartitionLog: Sendable {
     ) {
         self.handles = handles
         self.partition = partition
-        writer = Mutex(WriterState(tail: tail, producers: producers))
+        writer = Writer(WriterState(tail: tail, producers: producers))
         readers = Mutex(
             ReaderState(
                 published: ReadView(
@@ -78,6 +78,8 @@ package final class PartitionLog: Sendable {
         atomicRecoveryPoint = Atomic(recoveryPoint.rawValue)
         publishFirstUnstableOffset()
     }
+
+    deinit { writer.releaseProducers() }
 
     package var configuration: LogConfiguration {
         get { readers.withLock { $0.configuration } }

@@ -112,11 +112,9 @@ private final class MemoryWindow: FileMapping {
         memory.copy(try bytes(at: position, count), to: 0)
     }
 
-    func load<Value: FixedWidthInteger & BitwiseCopyable>(
-        _ type: Value.Type, at position: Int
-    ) throws(FileError) -> Value {
-        precondition(position >= 0 && MemoryLayout<Value>.size <= count - position, "a range inside the window")
-        return try bytes(at: position, MemoryLayout<Value>.size).load(type, at: 0)
+    func loadUInt64(at position: Int) throws(FileError) -> UInt64 {
+        precondition(position >= 0 && MemoryLayout<UInt64>.size <= count - position, "a range inside the window")
+        return try bytes(at: position, MemoryLayout<UInt64>.size).load(UInt64.self, at: 0)
     }
     func isResident(_ range: Range<Int>) -> Bool { true }
 }

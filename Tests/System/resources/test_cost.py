@@ -16,7 +16,7 @@ pytestmark = pytest.mark.production_build
 # Per-request limits: (instructions, system calls, bytes copied). About 5% above the cost measured on a busy machine.
 BOUNDS = {
     "produce": (20_600, 5, 1_000), "fetch": (16_300, 6, 500), "heartbeat": (4_400, 2, 80),
-    "produce and waiting fetch": (51_200, 9, 2_500)}
+    "fetch through the index file": (22_000, 7, 900), "produce and waiting fetch": (51_200, 9, 2_500)}
 SAMPLES = 14
 ROUNDS = 25
 
@@ -56,22 +56,32 @@ class Member(Peer):
         self.send(14, 1, self.identity + array(member + data(b"")))
 
 
-def producer(broker):
+def producer(broker, topic="t", settings=()):
     """Creates a topic, and returns the connection and a Produce request body for that topic."""
     peer = Peer(broker.port)
-    peer.send_request(19, 2, array(text("t") + struct.pack(">ih", 1, 1) + array() + array()) + struct.pack(">ib", 30_000, 0))
-    produce = struct.pack(">hhi", -1, -1, 30_000) + array(text("t") + array(struct.pack(">i", 0) + data(batch())))
+    layout = struct.pack(">ih", 1, 1) + array() + array(*(text(key) + text(value) for key, value in settings))
+    peer.send_request(19, 2, array(text(topic) + layout) + struct.pack(">ib", 30_000, 0))
+    produce = struct.pack(">hhi", -1, -1, 30_000) + array(text(topic) + array(struct.pack(">i", 0) + data(batch())))
     until(lambda: peer.send_request(0, 3, produce)[11:17] == bytes(6) or None, TIMEOUT)
     return peer, produce
 
 
-def fetch(offset, wait_ms):
-    return struct.pack(">iiiib", -1, wait_ms, 1, 1 << 20, 0) + array(text("t") + array(struct.pack(">iqi", 0, offset, 200)))
+def fetch(offset, wait_ms, topic="t"):
+    return struct.pack(">iiiib", -1, wait_ms, 1, 1 << 20, 0) + array(text(topic) + array(struct.pack(">iqi", 0, offset, 200)))
+
+
+def fill(broker, topic, count, *settings):
+    peer, produce = producer(broker, topic, settings)
+    for _ in range(count):
+        peer.send_request(0, 3, produce)
 
 
 def requests(broker):
     """Returns the workloads to measure, by name. Each takes no arguments and sends ROUNDS requests."""
     peer, produce = producer(broker)
+    # A fetch costs more if its index entry is no longer in memory, so each kind reads a topic that does not grow.
+    fill(broker, "s", 350)
+    fill(broker, "l", 600, ("index.interval.bytes", "100"))
     members = [Member(broker.port, f"g{number}") for number in range(ROUNDS)]
     until(lambda: all(member.has_coordinator() for member in members) or None, TIMEOUT)
     for member in members:
@@ -97,7 +107,9 @@ def requests(broker):
         for member in members:
             member.read_response()
 
-    return {"produce": lambda: repeat(0, 3, produce), "fetch": lambda: repeat(1, 4, fetch(0, 0)), "heartbeat": send_heartbeats}
+    return {
+        "produce": lambda: repeat(0, 3, produce), "fetch": lambda: repeat(1, 4, fetch(0, 0, "s")),
+        "fetch through the index file": lambda: repeat(1, 4, fetch(0, 0, "l")), "heartbeat": send_heartbeats}
 
 
 def long_poll_requests(broker):

@@ -72,17 +72,15 @@ package final class RealFileMapping: FileMapping, @unchecked Sendable {
         }
     }
 
-    package func load<Value: FixedWidthInteger & BitwiseCopyable>(
-        _ type: Value.Type, at position: Int
-    ) throws(FileError) -> Value {
-        let size = MemoryLayout<Value>.size
+    package func loadUInt64(at position: Int) throws(FileError) -> UInt64 {
+        let size = MemoryLayout<UInt64>.size
         precondition(position >= 0 && size <= count - position, "range is outside the mapping")
-        var value: Value = 0
+        var value: UInt64 = 0
         // Safety: `value` is `size` bytes long, and every bit pattern is a valid integer.
         try unsafe withUnsafeMutableBytes(of: &value) { target throws(FileError) in
             try unsafe copyOut(position, length: size, target: target.baseAddress)
         }
-        return Value(bigEndian: value)
+        return UInt64(bigEndian: value)
     }
 
     package func isResident(_ range: Range<Int>) -> Bool {

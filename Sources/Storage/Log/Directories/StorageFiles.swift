@@ -131,9 +131,7 @@ package struct StorageMapping: Sendable {
         do { try mapping.copy(at: position, count: count, into: memory) } catch { throw StorageError(error) }
     }
 
-    package func load<Value: FixedWidthInteger & BitwiseCopyable>(
-        _ type: Value.Type, at position: Int
-    ) throws(StorageError) -> Value {
-        do { return try mapping.load(type, at: position) } catch { throw StorageError(error) }
+    package func loadUInt64(at position: Int) throws(StorageError) -> UInt64 {
+        do { return try mapping.loadUInt64(at: position) } catch { throw StorageError(error) }
     }
 }

@@ -6,7 +6,7 @@ package import Basics
 import Synchronization
 
 extension PartitionLog {
-    private static let producersPerStep = 512
+    fileprivate static let producersPerStep = 512
 
     /// Expires producers that have been idle for `limit`. Visits every producer, so it belongs on the thread pool.
     package func expireProducers(at now: Timestamp, after limit: Duration) {
@@ -21,18 +21,6 @@ extension PartitionLog {
         writer.withLock { $0.permits.expire(at: now, after: limit) }
     }
 
-    /// Evicts the producers in `ids`, except those that have written since they were selected. Returns their number.
-    func evictProducers(_ ids: [Int64], upTo cutoff: ProducerRecency) -> Int {
-        var count = 0
-        for start in stride(from: 0, to: ids.count, by: PartitionLog.producersPerStep) {
-            writer.withLock { writer in
-                count += writer.producers.evict(ids[start...].prefix(PartitionLog.producersPerStep), upTo: cutoff)
-                writer.chargeProducers()
-            }
-        }
-        return count
-    }
-
     /// Updates the log's charge after its producer state has changed, and evicts producers if necessary.
     func enforceProducerLimit() {
         let memory = writer.withLock { writer -> ProducerMemory? in
@@ -45,6 +33,30 @@ extension PartitionLog {
     /// The limit for rebuilding this log's producer state; nil if the log is not charged to a budget.
     func makeProducerReplayLimit() -> ProducerReplayLimit? {
         writer.withLock { $0.producerCharge.map { ProducerReplayLimit($0.memory) } }
+    }
+}
+
+extension PartitionLog.Writer {
+    /// Evicts the producers in `ids`, except those that have written since they were selected. Returns their number.
+    func evictProducers(_ ids: [Int64], upTo cutoff: ProducerRecency) -> Int {
+        var count = 0
+        for start in stride(from: 0, to: ids.count, by: PartitionLog.producersPerStep) {
+            withLock { writer in
+                count += writer.producers.evict(ids[start...].prefix(PartitionLog.producersPerStep), upTo: cutoff)
+                writer.chargeProducers()
+            }
+        }
+        return count
+    }
+
+    /// Frees the producer state, and its charge, when the log is gone.
+    func releaseProducers() {
+        withLock { writer in
+            writer.producers = ProducerStates()
+            writer.replacedProducers = []
+            writer.pendingSnapshots = []
+            writer.producerCharge = nil
+        }
     }
 }
 

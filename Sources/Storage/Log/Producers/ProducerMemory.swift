@@ -4,7 +4,7 @@
 // thread pool evicts the longest-idle producers (`ProducerEviction`) until an eighth of the share is free. If the pool
 // falls behind by a quarter of the share, the appending thread evicts them itself. Each replica evicts on its own.
 //
-// Lock order: `evictionLock`, then `members` or one log's `writer`.
+// Lock order: `members`, then one log's `writer`.
 
 package import Basics
 package import Environment
@@ -12,10 +12,6 @@ import Synchronization
 
 /// Thread-safe.
 package final class ProducerMemory: Sendable {
-    private struct Member {
-        weak var log: PartitionLog?
-    }
-
     /// A producer that has been idle for this long is not expected to retry. Kafka's Java client gives up after two
     /// minutes by default, and librdkafka after five.
     private static let retryWindow = Duration.seconds(300)
@@ -27,9 +23,8 @@ package final class ProducerMemory: Sendable {
     let loadingBytes = Atomic(0)
     private let pool: any Pool
     private let onEviction: @Sendable (Int) -> Void
-    /// In order of registration.
-    private let members = Mutex<[Member]>([])
-    private let evictionLock = Mutex(())
+    /// In order of registration. Locked for the duration of an eviction.
+    private let members = Mutex<[PartitionLog.Writer]>([])
     private let isEvictionScheduled = Atomic(false)
     /// The usage that open transactions kept the last eviction from lowering, or 0. It prevents an eviction attempt at
     /// every append.
@@ -58,17 +53,15 @@ package final class ProducerMemory: Sendable {
     /// Charges the producer state of a loaded log to the budget for as long as the log exists. May block.
     package func register(_ log: PartitionLog) {
         // A running eviction would make up for this log's charge at the expense of the logs that it knows.
-        evictionLock.withLock { _ in
-            members.withLock { members in
-                if members.count % 256 == 0 { members.removeAll { $0.log == nil } }
-                members.append(Member(log: log))
-            }
+        members.withLock { members in
+            if members.count % 256 == 0 { members.removeAll { $0.withLock { $0.producerCharge == nil } } }
+            members.append(log.writer)
             log.writer.withLock { writer in
                 writer.producerCharge = ProducerCharge(self)
                 writer.chargeProducers()
             }
             // During startup, the pool is busy loading logs.
-            evict()
+            evict(from: members)
         }
     }
 
@@ -85,26 +78,25 @@ package final class ProducerMemory: Sendable {
         let excess = usedBytes - threshold
         guard excess > 0 else { return }
         if excess > maxBytes / 4 {
-            _ = evictionLock.withLockIfAvailable { _ in evict() }
+            _ = members.withLockIfAvailable { evict(from: $0) }
             return
         }
         guard !isEvictionScheduled.exchange(true, ordering: .relaxed) else { return }
         pool.run { [self] in
-            evictionLock.withLock { _ in
+            members.withLock { members in
                 isEvictionScheduled.store(false, ordering: .relaxed)
-                evict()
+                evict(from: members)
             }
         }
     }
 
-    /// The caller must hold `evictionLock`.
-    private func evict() {
+    private func evict(from logs: [PartitionLog.Writer]) {
         guard usedBytes > threshold else { return }
-        let logs = members.withLock { $0.compactMap(\.log) }
         // The selection is an estimate, and appends continue meanwhile, so one round may not be enough.
         for _ in 0..<3 where usedBytes > maxBytes / 16 * 15 {
             let excess = usedBytes - maxBytes / 8 * 7
-            guard let eviction = ProducerEviction(freeing: excess, from: logs.map(\.producers)) else {
+            let states = logs.map { $0.withLock { $0.producers } }
+            guard let eviction = ProducerEviction(freeing: excess, from: consume states) else {
                 return pinnedBytes.store(usedBytes, ordering: .relaxed)
             }
             pinnedBytes.store(0, ordering: .relaxed)

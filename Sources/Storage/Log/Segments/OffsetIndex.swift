@@ -32,7 +32,7 @@ package struct OffsetIndexEntry: SparseIndexEntry {
     }
 
     package init(_ mapping: StorageMapping, at position: Int) throws(StorageError) {
-        let both = try mapping.load(UInt64.self, at: position)
+        let both = try mapping.loadUInt64(at: position)
         relativeOffset = Int32(truncatingIfNeeded: both >> 32)
         self.position = Int32(truncatingIfNeeded: both)
     }

@@ -28,8 +28,8 @@ package struct TimeIndexEntry: SparseIndexEntry {
     }
 
     package init(_ mapping: StorageMapping, at position: Int) throws(StorageError) {
-        timestamp = Timestamp(milliseconds: try mapping.load(Int64.self, at: position))
-        relativeOffset = try mapping.load(Int32.self, at: position + 8)
+        timestamp = Timestamp(milliseconds: Int64(bitPattern: try mapping.loadUInt64(at: position)))
+        relativeOffset = Int32(truncatingIfNeeded: try mapping.loadUInt64(at: position + 4))
     }
 
     package func write(to writer: inout ByteWriter) {

@@ -299,10 +299,8 @@ final class VirtualWindow: FileMapping {
         memory.copy(try bytes(at: position, length: count), to: 0)
     }
 
-    func load<Value: FixedWidthInteger & BitwiseCopyable>(
-        _ type: Value.Type, at position: Int
-    ) throws(FileError) -> Value {
-        try bytes(at: position, length: MemoryLayout<Value>.size).load(type, at: 0)
+    func loadUInt64(at position: Int) throws(FileError) -> UInt64 {
+        try bytes(at: position, length: MemoryLayout<UInt64>.size).load(UInt64.self, at: 0)
     }
 
     func isResident(_ range: Range<Int>) -> Bool { file.inode.isResident() }

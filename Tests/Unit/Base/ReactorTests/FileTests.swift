@@ -162,7 +162,7 @@ private func allocatedBytes(_ path: String) -> Int {
             let block = Memory(capacity: 100)
             try window.copy(at: 9_900, count: 100, into: block)
             #expect(ByteSlice(block, offset: 0, count: 100).array == Array(pattern(10_000).suffix(100)))
-            let value = try window.load(UInt32.self, at: 8_191)
+            let value = UInt32(try window.loadUInt64(at: 8_191) >> 32)
             #expect(value == ByteSlice(pattern(10_000)).load(UInt32.self, at: 8_191))
             #expect(try file.mapping(count: 0).count == 0)
             let growing = try file.mapping(count: 100_000)
@@ -185,7 +185,7 @@ private func allocatedBytes(_ path: String) -> Int {
             for _ in 0..<3 {
                 #expect(throws: error) { try window.copy(at: 50_000, count: 8, into: block) }
                 #expect(throws: error) { try window.copy(at: 0, count: 100_000, into: block) }
-                #expect(throws: error) { try window.load(Int64.self, at: 8_192) }
+                #expect(throws: error) { try window.loadUInt64(at: 8_192) }
                 try window.copy(at: 0, count: 4096, into: block)
                 #expect(ByteSlice(block, offset: 0, count: 4096).array == pattern(4096))
             }

@@ -102,11 +102,9 @@ private final class ColdWindow: FileMapping {
         try real.copy(at: position, count: count, into: memory)
     }
 
-    func load<Value: FixedWidthInteger & BitwiseCopyable>(
-        _ type: Value.Type, at position: Int
-    ) throws(FileError) -> Value {
+    func loadUInt64(at position: Int) throws(FileError) -> UInt64 {
         cache.read(path)
-        return try real.load(type, at: position)
+        return try real.loadUInt64(at: position)
     }
 
     func isResident(_ range: Range<Int>) -> Bool { cache.state.withLock { $0.warm.contains(path) } }
