@@ -110,7 +110,9 @@ def busy_workers(program: str, size: int) -> dict[str, float]:
             client.declare("jobs")
             for _ in range(size):
                 client.consume("jobs", 1)
-            client.publish({number: message("", "jobs", number) for number in range(size + count)}, set())
+            # Waiting for confirms would discard the deliveries on the same connection.
+            with BulkClient(types.SimpleNamespace(amqp_port=port)) as publisher:
+                publisher.publish({number: message("", "jobs", number) for number in range(size + count)}, set())
             for _ in range(size):
                 client.receive()
 

@@ -127,9 +127,11 @@ def three_baselines():
 def replicated(kind):
     if kind == "baseline":
         return three_baselines()
-    cluster = Cluster(kind, 3 * BATCHES * RECORDS * 1100)
+    cluster = Cluster(kind, 0)
     cluster.create_topic("t", 3)
     cluster.load("t", 1, 1, RECORDS, 1000, max(1, BATCHES // 20), 0)
+    # The host would take the memory back during the seconds that a cluster needs to start.
+    measuring.settle(3 * BATCHES * RECORDS * 1100)
     stats = cluster.load("t", 4, 5, RECORDS, 1000, BATCHES, 0)
     cluster.end()
     return stats
