@@ -166,10 +166,10 @@ private func allocatedBytes(_ path: String) -> Int {
             #expect(value == ByteSlice(pattern(10_000)).load(UInt32.self, at: 8_191))
             #expect(try file.mapping(count: 0).count == 0)
             let growing = try file.mapping(count: 100_000)
-            #expect(throws: FileError.self) { try growing.load(Int64.self, at: 50_000) }
+            #expect(throws: FileError.self) { try growing.loadUInt64(at: 50_000) }
             try file.write([ByteSlice(pattern(60_000))], at: 0)
             #expect(
-                try growing.load(UInt32.self, at: 50_000) == ByteSlice(pattern(60_000)).load(UInt32.self, at: 50_000))
+                try growing.loadUInt64(at: 50_000) == ByteSlice(pattern(60_000)).load(UInt64.self, at: 50_000))
         }
     }
 
