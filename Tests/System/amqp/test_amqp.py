@@ -9,6 +9,7 @@ import kombu
 import pika
 import pytest
 from amqp_fixtures import HEADER, amqp, channel, connect, consume, count, declare, drain, make_amqp, method, opened, publish, pump  # noqa: F401
+from command_line import run_martlet
 from harness import BINARY, free_port, until
 from pika.exceptions import ChannelClosedByBroker, ConnectionClosedByBroker, NackError, ProbableAuthenticationError, UnroutableError
 
@@ -28,17 +29,17 @@ def test_port_in_use_is_fatal_only_if_configured_explicitly(make_broker, tmp_pat
     text = log.read_text()
     assert "the default port is in use" in text and text.count("serving AMQP") + text.count("AMQP listener disabled") == 2
     with socket.create_server(("127.0.0.1", port := free_port())):
-        result = subprocess.run([BINARY, "broker", "--set", f"log.dirs={tmp_path}/other", "--set",
-                               f"listeners=PLAINTEXT://127.0.0.1:{free_port()}", "--set", "martlet.admin.listener=", "--set",
-                               f"martlet.amqp.listeners=AMQP://127.0.0.1:{port}"], capture_output=True, text=True, timeout=60)
+        result = run_martlet("broker", "--set", f"log.dirs={tmp_path}/other",
+                             "--set", f"listeners=PLAINTEXT://127.0.0.1:{free_port()}", "--set", "martlet.admin.listener=",
+                             "--set", f"martlet.amqp.listeners=AMQP://127.0.0.1:{port}", check=False, timeout=60)
     assert result.returncode != 0 and f"AMQP://127.0.0.1:{port}" in result.stderr
 
 
 @pytest.mark.parametrize("value, expected_text", [
     ("AMQPS://:5671", "cannot configure TLS on listener AMQPS"), ("5672", "such as AMQP://127.0.0.1:5672")])
 def test_invalid_listener_setting_is_explained(tmp_path, value, expected_text):
-    result = subprocess.run([BINARY, "broker", "--set", f"log.dirs={tmp_path}", "--set", f"martlet.amqp.listeners={value}"],
-                          capture_output=True, text=True, timeout=60)
+    result = run_martlet("broker", "--set", f"log.dirs={tmp_path}", "--set", f"martlet.amqp.listeners={value}", check=False,
+                         timeout=60)
     assert result.returncode != 0 and expected_text in result.stderr
 
 

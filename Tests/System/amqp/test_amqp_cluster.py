@@ -15,6 +15,7 @@ import urllib.parse
 import pika
 import pytest
 from amqp_cluster_fixtures import AmqpCluster, address, stop
+from command_line import martlet
 from confluent_kafka import ElectionType, TopicPartition
 from confluent_kafka.admin import AdminClient
 from harness import FULL, resume_process, pause, until
@@ -23,7 +24,6 @@ from pika.exceptions import AMQPError, ChannelClosedByBroker
 from queue_clients import KafkaClient
 from quorum_fixtures import SHORT_SESSION, live
 from replication_fixtures import described
-from share_groups import martlet
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 

@@ -3,15 +3,14 @@ import base64
 import hashlib
 import json
 import random
-import subprocess
 
 import pika
 import pytest
 from access_fixtures import auth_broker, run  # noqa: F401
 from amqp_fixtures import amqp, channel, connect, declare, drain, make_amqp, pump  # noqa: F401
-from harness import BINARY, until
+from command_line import martlet, run_martlet
+from harness import until
 from pika.exceptions import ChannelClosedByBroker, ConnectionClosedByBroker, ProbableAuthenticationError
-from share_groups import martlet
 from tour_fixtures import run as run_example
 
 # ruff: noqa: F811
@@ -222,7 +221,7 @@ def test_rabbitmq_command_suggests_the_martlet_equivalent():
         "rabbitmqadmin definitions export": "amqp export", "rabbitmq-diagnostics -q ping": "cluster health",
         "rabbitmqctl list_operator_policies": "amqp policy list --operator", "rabbitmqctl": "amqp",
     }.items():
-        result = subprocess.run([BINARY, *typed.split()], capture_output=True, text=True)
+        result = run_martlet(*typed.split(), check=False, timeout=None)
         assert result.returncode == 2 and f"use martlet {ours} instead" in result.stderr and "secret" not in result.stderr, typed
 
 

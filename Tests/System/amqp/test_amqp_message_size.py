@@ -8,11 +8,11 @@ import pika
 import pytest
 from amqp_cluster_fixtures import AmqpCluster, stop
 from amqp_fixtures import connect, declare, make_amqp, publish  # noqa: F401
+from command_line import martlet
 from confluent_kafka import Consumer, TopicPartition
 from harness import FULL, until
 from memory_cgroup import LimitedBroker, memory_cgroup
 from pika.exceptions import ChannelClosedByBroker, NackError
-from share_groups import martlet
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 

@@ -11,11 +11,12 @@ import pika
 import pytest
 import recorded
 from amqp_fixtures import amqp, channel, connect, consume, count, declare, drain, make_amqp, publish, pump  # noqa: F401
+from command_line import martlet
 from harness import free_port, until
 from kafka_log_dirs_fixtures import SETTINGS
 from pika.exceptions import AMQPConnectionError, ChannelClosedByBroker, ConnectionClosedByBroker, ProbableAuthenticationError
 from queues_fixtures import counts, kcat, take
-from share_groups import martlet, share_consumer
+from share_groups import share_consumer
 from tls_fixtures import certificates  # noqa: F401
 
 # ruff: noqa: F811

@@ -5,9 +5,9 @@ import struct
 import pika
 import pytest
 from amqp_fixtures import amqp, channel, consume, count, declare, drain, make_amqp, method, opened, publish, pump  # noqa: F401
+from command_line import martlet
 from harness import until
 from pika.exceptions import ChannelClosedByBroker
-from share_groups import martlet
 
 # ruff: noqa: F811
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")

@@ -13,7 +13,8 @@ import urllib.parse
 import pika
 import pytest
 from admin_listener import SETTING, admin_port, send_request
-from harness import BINARY, SUPPORT, free_port, until
+from command_line import martlet
+from harness import SUPPORT, free_port, until
 from management import Api, request
 from pika.exceptions import AMQPConnectionError, ChannelClosedByBroker
 
@@ -60,9 +61,9 @@ def released_data(tmp_path):
     subprocess.run(["tar", "--zstd", "-xf", SUPPORT / "released/amqp-queue.tar.zst", "-C", tmp_path], check=True)
 
 
-def martlet(node, *args, input=None, check=True):
-    result = subprocess.run([BINARY, *args, "-b", node.address], input=input, capture_output=True, text=True, timeout=120)
-    assert result.returncode == 0 or not check, result
+def output_of(node, *args, **options):
+    """Returns a command's stdout followed by its stderr."""
+    result = martlet(node, *args, **options)
     return result.stdout + result.stderr
 
 
@@ -85,7 +86,7 @@ def admits_guest(node):
 
 def import_stock_export(node, tmp_path):
     (tmp_path / "export.json").write_text(json.dumps(STOCK_EXPORT))
-    return martlet(node, "amqp", "import", tmp_path / "export.json", "-y")
+    return output_of(node, "amqp", "import", tmp_path / "export.json", "-y")
 
 
 def add_user(node, name, tags, permissions=EVERYTHING):
@@ -94,7 +95,7 @@ def add_user(node, name, tags, permissions=EVERYTHING):
 
 
 def risks(node):
-    return {finding["kind"] for finding in json.loads(martlet(node, "doctor", "-o", "json", check=False)) if finding["risk"]}
+    return {finding["kind"] for finding in json.loads(output_of(node, "doctor", "-o", "json", check=False)) if finding["risk"]}
 
 
 @pytest.mark.parametrize("security", [[SASL], AUTHORIZER, [SASL, *OPS]])
@@ -147,13 +148,13 @@ def listening_ports(process):
 
 def test_doctor_and_the_log_list_every_listening_socket(start):
     node = start(SASL)
-    ports = json.loads(martlet(node, "doctor", "--ports", "-o", "json"))
+    ports = json.loads(output_of(node, "doctor", "--ports", "-o", "json"))
     assert {int(port["address"].rpartition(":")[2]) for port in ports} == listening_ports(node.process)
     assert sorted((port["service"], port["access"]) for port in ports) == [
         ("admin", "metrics and health: anyone; console: SASL users"), ("amqp", "AMQP users"),
         ("kafka", "SASL users (SCRAM-SHA-512), with all permissions"), ("kafka", "anyone, with all permissions"),
         ("management", "AMQP users")]
-    for text in (node.log.read_text(), martlet(node, "doctor", check=False)):
+    for text in (node.log.read_text(), output_of(node, "doctor", check=False)):
         assert all(re.search(f"{port['address']} .*{re.escape(port['access'])}", text) for port in ports)
 
 
@@ -161,7 +162,7 @@ def test_doctor_reports_a_guest_and_a_console_that_other_machines_can_use(start)
     node = start(f"martlet.amqp.listeners=AMQP://:{free_port()}", "martlet.amqp.guest.remote=true",
                  f"martlet.admin.listener=http://:{free_port()}", "martlet.console=all")
     assert {"remote-guest", "open-console"} <= risks(node)
-    assert "only programs on the same machine" not in martlet(node, "doctor", check=False)
+    assert "only programs on the same machine" not in output_of(node, "doctor", check=False)
 
 
 def test_the_audit_log_covers_amqp_and_the_management_api(start, tmp_path):

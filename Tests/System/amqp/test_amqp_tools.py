@@ -10,9 +10,9 @@ import pytest
 from access_fixtures import AuthBroker, run
 from admin_listener import SETTING
 from amqp_fixtures import connect, consume, declare, drain, make_amqp, publish, pump  # noqa: F401
+from command_line import martlet
 from console_pages_fixtures import page
 from harness import free_port, until
-from share_groups import martlet
 
 # ruff: noqa: F811
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")

@@ -2,8 +2,8 @@
 import pika
 import pytest
 from amqp_fixtures import amqp, channel, connect, count, drain, make_amqp, node  # noqa: F401
+from command_line import martlet
 from harness import until
-from share_groups import martlet
 
 LARGE = {"x-selector": "amount > 100"}
 

@@ -2,9 +2,9 @@
 import pytest
 from amqp_cluster_fixtures import AmqpCluster
 from amqp_fixtures import amqp, channel, count, declare, drain, make_amqp, publish, pump  # noqa: F401
+from command_line import martlet
 from confluent_kafka import Producer
 from pika.exceptions import ChannelClosedByBroker
-from share_groups import martlet
 
 # ruff: noqa: F811
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")

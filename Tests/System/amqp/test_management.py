@@ -10,10 +10,10 @@ import pika
 import pytest
 from admin_listener import SETTING, admin_port, send_request
 from amqp_fixtures import connect, count, declare, drain, make_amqp, publish  # noqa: F401
+from command_line import martlet
 from harness import FULL, ROOT, free_port, until
 from management import Api, request
 from pika.exceptions import AMQPConnectionError, ChannelClosedByBroker, ConnectionClosedByBroker
-from share_groups import martlet
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 

@@ -8,9 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from admin_listener import SETTING, admin_port, send_request
 from amqp_fixtures import connect, declare, make_amqp, method, opened, publish  # noqa: F401
+from command_line import martlet
 from harness import free_port, until
 from management import Api, request
-from share_groups import martlet
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 

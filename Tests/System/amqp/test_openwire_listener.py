@@ -5,11 +5,11 @@ import shutil
 import signal
 import socket
 import ssl
-import subprocess
 
 import pytest
 from admin_listener import SETTING, admin_port, send_request
-from harness import BINARY, free_port, until
+from command_line import run_martlet
+from harness import free_port, until
 from management import Api
 from tls_fixtures import certificates  # noqa: F401
 
@@ -29,7 +29,7 @@ def start(make_broker):
 
 
 def doctor(broker, *options):
-    result = subprocess.run([BINARY, "doctor", "-o", "json", "-b", broker.address, *options], capture_output=True, timeout=120)
+    result = run_martlet("doctor", "-o", "json", "-b", broker.address, *options, check=False, text=False)
     return json.loads(result.stdout)
 
 
@@ -40,7 +40,7 @@ def openwire_ports(broker):
 def failed_start(directory, *settings):
     options = [word for setting in (f"log.dirs={directory}", f"listeners=PLAINTEXT://127.0.0.1:{free_port()}", *settings)
                for word in ("--set", setting)]
-    result = subprocess.run([BINARY, "broker", *options], capture_output=True, text=True, timeout=60)
+    result = run_martlet("broker", *options, check=False, timeout=60)
     assert result.returncode != 0
     return result.stderr
 

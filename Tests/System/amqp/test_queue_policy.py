@@ -5,13 +5,14 @@ import shutil
 
 import pytest
 from amqp_fixtures import connect, consume, count, declare, drain, make_amqp, publish, pump  # noqa: F401
+from command_line import martlet
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient
 from harness import until
 from pika.exceptions import ChannelClosedByBroker
 from queue_clients import AmqpClient, KafkaClient, receive_until
 from queues_fixtures import counts, dead_letters, kcat
-from share_groups import SETTINGS, martlet, share_consumer
+from share_groups import SETTINGS, share_consumer
 
 SOURCES = ["argument", "policy", "setting"]
 FLAGS = {

@@ -4,10 +4,11 @@ import json
 
 import pytest
 from amqp_fixtures import connect, drain
+from command_line import martlet
 from harness import Broker, free_port, until
 from pika.exceptions import ChannelClosedByBroker
 from queue_clients import AmqpClient, JmsClient, KafkaClient, receive_until
-from share_groups import SETTINGS, martlet
+from share_groups import SETTINGS
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 

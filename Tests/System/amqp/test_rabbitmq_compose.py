@@ -9,6 +9,7 @@ import pytest
 from admin_listener import send_request
 from amqp_cluster_fixtures import AmqpCluster, stop
 from amqp_fixtures import connect, drain
+from command_line import run_martlet
 from confluent_kafka.admin import AdminClient
 from harness import BINARY, free_port, until
 from management import Api
@@ -66,8 +67,8 @@ def start(make_broker_on, tmp_path):
 
 
 def check_configuration(directory, **variables):
-    result = subprocess.run([BINARY, "config", "check", "-o", "json"], env=image_variables(directory) | variables, cwd=directory,
-                            capture_output=True, text=True)
+    result = run_martlet("config", "check", "-o", "json", check=False, env=image_variables(directory) | variables, cwd=directory,
+                         timeout=None)
     return {row["name"]: row["value"] for row in json.loads(result.stdout or "{}").get("values", [])}, result.stderr
 
 
@@ -119,8 +120,7 @@ def test_unusable_definitions_fail_the_start_before_any_data_is_written(line, ca
     (tmp_path / "unmounted.json").mkdir()
     with open(tmp_path / "huge.json", "wb") as file:
         file.truncate(65 << 20)
-    result = subprocess.run(
-        [BINARY, "broker"], env=image_variables(tmp_path), cwd=tmp_path, capture_output=True, text=True, timeout=60)
+    result = run_martlet("broker", check=False, env=image_variables(tmp_path), cwd=tmp_path, timeout=60)
     assert result.returncode != 0 and cause in result.stderr and not (tmp_path / "data").exists(), result.stderr
 
 

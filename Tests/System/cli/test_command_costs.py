@@ -7,12 +7,13 @@ import subprocess
 import time
 
 import pytest
+from command_line import run_martlet
 from group_commands_fixtures import cluster, martlet  # noqa: F401
 from harness import BINARY
 
 
 def run(cluster, *args, data=None):
-    return subprocess.run([BINARY, *args, "-b", cluster.address], input=data, capture_output=True, timeout=120)
+    return run_martlet(*args, "-b", cluster.address, check=False, input=data, text=False)
 
 
 def bytes_read(cluster):

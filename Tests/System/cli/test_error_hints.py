@@ -8,6 +8,7 @@ import pytest
 from access_fixtures import AuthBroker as Restricted
 from access_fixtures import run
 from admin_listener import SETTING, admin_port
+from command_line import run_martlet
 from harness import BINARY
 from sasl_fixtures import AuthBroker
 from tls_fixtures import certificates, make_tls_broker, openssl  # noqa: F401
@@ -16,8 +17,7 @@ from tls_fixtures import certificates, make_tls_broker, openssl  # noqa: F401
 def list_topics(address, *properties, timeout="30s"):
     """Runs `topic list` and returns its exit code, the last line of stderr, and all of stderr."""
     flags = [flag for each in properties for flag in ("-X", each)]
-    result = subprocess.run(
-        [str(BINARY), "topic", "list", "-b", address, "--timeout", timeout, *flags], capture_output=True, text=True, timeout=120)
+    result = run_martlet("topic", "list", "-b", address, "--timeout", timeout, *flags, check=False)
     return result.returncode, result.stderr.strip().splitlines()[-1], result.stderr
 
 

@@ -5,12 +5,12 @@ Most tests walk all commands, so a new command must follow the conventions and b
 import json
 import re
 import shlex
-import subprocess
 
 import pika
 import pytest
 from amqp_fixtures import connect, make_amqp  # noqa: F401
 from command_help import Help
+from command_line import run_martlet
 from confluent_kafka import Producer
 from harness import BINARY, until
 
@@ -93,8 +93,7 @@ def martlet(amqp, tmp_path):
     """Returns a function that runs a command line against a new broker, and checks the exit code unless it is None."""
     def run(line, code=0, text=""):
         environment = {"MARTLET_BROKERS": amqp.address, "HOME": str(tmp_path), "PATH": "/usr/bin:/bin"}
-        result = subprocess.run([BINARY, *shlex.split(line)], input=text, capture_output=True, text=True, timeout=120,
-                                cwd=tmp_path, env=environment)
+        result = run_martlet(*shlex.split(line), check=False, input=text, cwd=tmp_path, env=environment)
         assert code in (None, result.returncode), result
         return result
     return run
@@ -222,7 +221,7 @@ def test_global_options_may_precede_every_command(commands):
     for name, options in commands.items():
         prefix = ["-q", "-b", "127.0.0.1:1", "--timeout=1m30s"] if "-b" in options else ["-q"]
         *parents, last = name.split()
-        result = subprocess.run([BINARY, *prefix, *parents, *prefix, last, "--help"], capture_output=True, text=True)
+        result = run_martlet(*prefix, *parents, *prefix, last, "--help", check=False, timeout=None)
         assert result.returncode == 0 and result.stdout.startswith(f"martlet {name} - "), result
 
 

@@ -6,6 +6,7 @@ import signal
 import subprocess
 
 import pytest
+from command_line import run_martlet
 from confluent_kafka import Consumer, TopicPartition
 from group_commands_fixtures import caught_up, cluster, fill, lag, martlet, member, members  # noqa: F401
 from harness import BINARY, until
@@ -222,8 +223,7 @@ def test_failure_for_one_group_does_not_stop_the_other_groups(cluster, tmp_path)
 def test_unknown_topic_or_unreachable_broker_fails_before_joining_the_group(cluster):
     missing = martlet(cluster, "consume", "nowhere", "-g", "g", "-e", check=False)
     assert missing.returncode == 3 and "nowhere" in missing.stderr
-    away = subprocess.run([BINARY, "consume", "t", "-g", "g", "-b", "127.0.0.1:1", "--timeout", "300ms"],
-                          capture_output=True, text=True, timeout=60)
+    away = run_martlet("consume", "t", "-g", "g", "-b", "127.0.0.1:1", "--timeout", "300ms", check=False, timeout=60)
     assert away.returncode == 5 and "127.0.0.1:1" in away.stderr
 
 

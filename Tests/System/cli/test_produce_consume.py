@@ -3,15 +3,14 @@ import json
 import subprocess
 
 import pytest
+from command_line import run_martlet
 from harness import BINARY
 
 
 @pytest.fixture
 def martlet(broker):
     def run(*args, input=b"", code=0):
-        result = subprocess.run([BINARY, *map(str, args), "-b", broker.address], input=input, capture_output=True, timeout=60)
-        assert result.returncode == code, result.stderr
-        return result
+        return run_martlet(*args, "-b", broker.address, code=code, input=input, text=False, timeout=60)
 
     return run
 

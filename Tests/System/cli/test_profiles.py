@@ -6,6 +6,7 @@ import stat
 import subprocess
 
 import pytest
+from command_line import run_martlet
 from harness import BINARY, free_port
 from tls_fixtures import PASSWORD, certificates, make_tls_broker  # noqa: F401
 
@@ -16,10 +17,8 @@ def martlet(tmp_path):
     kept = {key: value for key, value in os.environ.items() if not key.startswith(("MARTLET_", "XDG_"))}
 
     def run(*args, code=0, variables=None, directory=tmp_path):
-        result = subprocess.run(
-            [str(BINARY), *map(str, args)], capture_output=True, text=True, timeout=60, cwd=directory,
-            env=kept | {"HOME": str(tmp_path / "home")} | (variables or {}))
-        assert result.returncode == code, result
+        result = run_martlet(*args, code=code, cwd=directory, env=kept | {"HOME": str(tmp_path / "home")} | (variables or {}),
+                             timeout=60)
         return result.stdout if code == 0 else result.stderr
 
     return run
@@ -34,8 +33,8 @@ def test_profile_saves_credentials_for_later_commands(make_tls_broker, certifica
     (tmp_path / "password").write_text(f"{PASSWORD}\nother lines do not count\n")
     # Relative paths are resolved when the profile is added, so later commands work from any directory.
     relative = os.path.relpath(certificates, tmp_path)
-    martlet("profile", "add", "live", "-b", broker.secure, "-X", "security.protocol=SSL", "-X",
-            f"ssl.truststore.location={relative}/ca.pem", "-X", f"ssl.keystore.location={relative}/client.p12", "--secret",
+    martlet("profile", "add", "live", "-b", broker.secure, "-X", "security.protocol=SSL",
+            "-X", f"ssl.truststore.location={relative}/ca.pem", "-X", f"ssl.keystore.location={relative}/client.p12", "--secret",
             "ssl.keystore.password=password")
     martlet("topic", "create", "orders")
     (tmp_path / "elsewhere").mkdir()
@@ -108,9 +107,8 @@ def test_password_is_prompted_for_on_a_terminal(martlet, tmp_path):
 def test_invalid_profile_command_fails_immediately(martlet, tmp_path, args, reason):
     (tmp_path / "empty-line").write_text("\nsecret\n")
     (tmp_path / "long").write_text("x" * 70_000)
-    result = subprocess.run(
-        [str(BINARY), "profile", *args], capture_output=True, text=True, stdin=subprocess.DEVNULL, cwd=tmp_path, timeout=60,
-        env=os.environ | {"HOME": str(tmp_path), "XDG_CONFIG_HOME": ""})
+    result = run_martlet("profile", *args, check=False, stdin=subprocess.DEVNULL, cwd=tmp_path,
+                         env=os.environ | {"HOME": str(tmp_path), "XDG_CONFIG_HOME": ""}, timeout=60)
     assert result.returncode != 0 and reason in result.stderr, result
     assert not (tmp_path / ".config/martlet/profiles").exists()
 

@@ -4,10 +4,10 @@ import datetime
 import decimal
 import json
 import os
-import subprocess
 import uuid
 
 import pytest
+from command_line import run_martlet
 from confluent_kafka import Producer
 from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient, header_schema_id_serializer
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
@@ -15,7 +15,6 @@ from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSe
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf import api_pb2, descriptor_pb2, descriptor_pool, json_format, message_factory, text_format, timestamp_pb2
-from harness import BINARY
 from schema_registry import SchemaRegistry
 from tls_fixtures import certificates  # noqa: F401
 
@@ -112,10 +111,8 @@ class Commands:
         self.connection = ["-b", broker.address]
 
     def __call__(self, *args, input="", code=0, variables=None):
-        result = subprocess.run([BINARY, *map(str, args), *self.connection], input=input, capture_output=True, text=True,
-                                errors="replace", timeout=60, env=self.variables | (variables or {}))
-        assert result.returncode == code, result.stderr
-        return result
+        return run_martlet(*args, *self.connection, code=code, input=input, errors="replace",
+                           env=self.variables | (variables or {}), timeout=60)
 
     def save_profile(self, *options):
         self("profile", "add", "test", *options)

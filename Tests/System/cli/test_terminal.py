@@ -1,10 +1,14 @@
 """CLI output in an interactive terminal."""
+import functools
 import os
 import pty
 import signal
 import subprocess
 
+import command_line
 from harness import BINARY, has_signal_handlers, until
+
+martlet = functools.partial(command_line.martlet, text=False, timeout=None)
 
 
 def run_with_terminal(arguments, stdin):
@@ -31,7 +35,7 @@ def test_long_produce_shows_and_then_clears_a_progress_line(broker, tmp_path):
         for number in range(1_500_000):
             file.write(f"line {number} of a file that takes a while to be sent to the broker and stored there\n")
     bootstrap = ["-b", broker.address]
-    subprocess.run([BINARY, "topic", "create", "long", *bootstrap], check=True, capture_output=True)
+    martlet(broker, "topic", "create", "long")
     with lines.open() as file:
         shown, code = run_with_terminal(["produce", "long", *bootstrap], file)
     assert code == 0, shown
@@ -41,9 +45,8 @@ def test_long_produce_shows_and_then_clears_a_progress_line(broker, tmp_path):
 
 
 def test_progress_is_hidden_without_a_terminal(broker):
-    bootstrap = ["-b", broker.address]
-    subprocess.run([BINARY, "topic", "create", "t", *bootstrap], check=True, capture_output=True)
-    result = subprocess.run([BINARY, "produce", "t", *bootstrap], input=b"a\nb\n", capture_output=True)
+    martlet(broker, "topic", "create", "t")
+    result = martlet(broker, "produce", "t", check=False, input=b"a\nb\n")
     assert (result.returncode, result.stdout, result.stderr) == (0, b"", b"")
 
 
@@ -68,10 +71,6 @@ class Terminal:
         return self.process.wait(timeout=60)
 
 
-def martlet(broker, *arguments, **options):
-    return subprocess.run([BINARY, *arguments, "-b", broker.address], check=True, capture_output=True, **options).stdout
-
-
 def test_consumer_at_the_log_end_prints_the_waiting_hint_once(broker):
     martlet(broker, "produce", "t", input=b"old\n")
     follower = Terminal(broker, "consume", "t")
@@ -85,7 +84,7 @@ def test_consumer_at_the_log_end_prints_the_waiting_hint_once(broker):
 def test_control_characters_in_records_are_escaped_on_a_terminal(broker):
     record = b"\x1b]0;title\x07 \xc2\x9b31m tab\tend"
     martlet(broker, "produce", "t", "-H", "\x1b[2J=x", input=record + b"\n")
-    assert martlet(broker, "consume", "t", "-e") == record + b"\n"
+    assert martlet(broker, "consume", "t", "-e").stdout == record + b"\n"
     for options in [[], ["-J"], ["-f", "%h %s\n"]]:
         shown = Terminal(broker, "consume", "t", "-e", *options).read_until("end")
         assert "\x1b" not in shown and "\x9b" not in shown and "title" in shown
@@ -110,7 +109,7 @@ def test_interrupted_produce_flushes_records_and_reports_where_to_resume(broker)
     assert reader.returncode == 130
     assert output.decode().endswith("interrupted; 1000 records stored, up to line 1000 of the input; resume after that point\n")
     assert len((first + stored).splitlines()) == 1000
-    assert martlet(broker, "consume", "t", "-e").split() == [b"%d" % number for number in range(1, 1001)]
+    assert martlet(broker, "consume", "t", "-e").stdout.split() == [b"%d" % number for number in range(1, 1001)]
 
 
 def test_connection_attempts_are_reported_while_the_broker_is_unreachable(broker):
@@ -137,13 +136,11 @@ def test_member_ids_are_omitted_on_a_terminal_to_avoid_line_wrapping(broker):
     args = ["group", "describe", "g", "--sample", "0"]
     shown = Terminal(broker, *args).read_until("CLIENT-ID")
     assert "LOG-END-OFFSET" in shown and "CONSUMER-ID" not in shown, shown
-    assert b"CONSUMER-ID" in martlet(broker, *args)
+    assert b"CONSUMER-ID" in martlet(broker, *args).stdout
 
 
 def test_consume_without_a_coordinator_times_out_with_the_reason(make_broker):
     broker = make_broker("offsets.topic.replication.factor=3")
     martlet(broker, "produce", "t", input=b"a\n")
-    result = subprocess.run([BINARY, "consume", "t", "-g", "g", "--timeout", "1s", "-b", broker.address],
-                          capture_output=True, text=True, timeout=30)
-    assert result.returncode == 5
+    result = martlet(broker, "consume", "t", "-g", "g", "--timeout", "1s", code=5, text=True, timeout=30)
     assert "offsets.topic.replication.factor=3 and the cluster has 1 broker" in result.stderr

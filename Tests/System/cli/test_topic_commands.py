@@ -1,11 +1,10 @@
 """Commands that search, copy and benchmark topics, and `doctor`, which finds unsafe configurations."""
 import json
 import re
-import subprocess
 
 import pytest
+from command_line import martlet
 from confluent_kafka import Producer
-from harness import BINARY
 
 RECORDS = [
     (b"plain", b"text", [("h", b"1")], 1_700_000_000_000), (None, b"no key", [], 1_700_000_000_001),
@@ -16,9 +15,7 @@ RECORDS = [
 
 
 def run(broker, *args, code=0, **options):
-    result = subprocess.run([str(BINARY), *args, "-b", broker.address], capture_output=True, timeout=120, **options)
-    assert result.returncode == code, result
-    return result.stdout
+    return martlet(broker, *args, code=code, text=False, **options).stdout
 
 
 def content(broker, topic):

@@ -1,14 +1,14 @@
 """The balancer in a multi-process cluster: its plan, throttle and data integrity as a node is added and one is lost."""
 import json
-import subprocess
 import time
 
 import pytest
 from admin_listener import admin_port, send_request
+from command_line import martlet
 from confluent_kafka import Producer
-from harness import BINARY, FULL, free_port, until
+from harness import FULL, free_port, until
 from history import Writer
-from operations_fixtures import check, martlet
+from operations_fixtures import check
 from quorum_fixtures import cluster, live, make_node  # noqa: F401
 from replication_fixtures import addresses, consume, make
 
@@ -23,7 +23,7 @@ def balancer_report(nodes):
     Sleeps first to limit the polling rate.
     """
     time.sleep(0.2)
-    result = subprocess.run([BINARY, "cluster", "balance", "-o", "json", "-b", addresses(nodes)], capture_output=True, timeout=120)
+    result = martlet(nodes, "cluster", "balance", "-o", "json", check=False, text=False)
     return json.loads(result.stdout) if result.returncode == 0 else {"state": None, "brokers": []}
 
 
@@ -82,7 +82,7 @@ def test_cluster_is_rebalanced_after_adding_and_losing_a_node(make_node):
     assert producer.flush(120) == 0
     writers = [Writer(addresses(four), "live", partition, pace=0.05) for partition in range(4)]
     try:
-        assert "the balancer is off\nto get a plan without moving anything" in martlet(four, "cluster", "balance")
+        assert "the balancer is off\nto get a plan without moving anything" in martlet(four, "cluster", "balance").stdout
         add_node(four, new)
         rest = lose_node(five_nodes)
     finally:
@@ -100,7 +100,7 @@ def add_node(four, new):
     plan = wait_for_state(five_nodes, "suggesting", lambda brokers: len(brokers) == 5)
     assert plan["cost"]["bytes"] == sum(move["bytes"] for move in plan["moves"]) > 0
     assert any(move["to"] == 5 and move["reason"] == "disk" for move in plan["moves"]) and log_bytes(new) == 0
-    until(lambda: all(text in martlet([new], "cluster", "balance") for text in ("0.0% -> ", "disk: broker ", "cost: ")))
+    until(lambda: all(text in martlet([new], "cluster", "balance").stdout for text in ("0.0% -> ", "disk: broker ", "cost: ")))
     until(lambda: "The balancer proposes to move" in send_request(admin_port(new), "/console/balance")[2].decode())
     started = time.monotonic()
     martlet(four, "cluster", "set", "martlet.balance=on")
@@ -124,7 +124,7 @@ def lose_node(five_nodes):
     martlet(rest, "cluster", "set", "martlet.balance.replace.after.ms=3000")
     wait_for_state(rest, "balanced", lambda brokers: brokers[lost.number]["now"]["replicas"] == 0)
     until(lambda: spread(rest) <= 10)
-    assert "throttled" not in martlet(rest, "topic", "settings", "stock", "--changed")
+    assert "throttled" not in martlet(rest, "topic", "settings", "stock", "--changed").stdout
     return rest
 
 
@@ -142,8 +142,8 @@ def test_broker_stays_drained_until_the_drain_is_canceled(make_node):
     martlet(two, "cluster", "drain", "2", "--execute")
     wait_for_state(two, "balanced", lambda brokers: brokers[2]["state"] == "drained" and brokers[1]["now"]["leaders"] == 4)
     martlet(two, "cluster", "set", "--node", "2", "martlet.balance.drain=replicas")
-    until(lambda: "the balancer cannot make 4 moves away from lost or drained brokers" in martlet(two, "cluster", "health"))
-    assert "led-0 cannot move: broker 2 is drained, and no other eligible broker" in martlet(two, "cluster", "balance")
+    until(lambda: "the balancer cannot make 4 moves away from lost or drained brokers" in martlet(two, "cluster", "health").stdout)
+    assert "led-0 cannot move: broker 2 is drained, and no other eligible broker" in martlet(two, "cluster", "balance").stdout
     martlet(two, "cluster", "drain", "2", "--cancel")
     wait_for_state(two, "balanced", lambda brokers: 2 in brokers and brokers[2]["now"]["leaders"] == 2)
     martlet(two, "cluster", "set", "--node", "2", "martlet.balance=off", code=1)

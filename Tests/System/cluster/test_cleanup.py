@@ -1,24 +1,23 @@
 """Cleanup after topic deletion, node shutdown and client disconnects."""
+import functools
 import socket
 import struct
 import subprocess
 
-from harness import BINARY, has_signal_handlers
+import command_line
+from harness import has_signal_handlers
 
-
-def martlet(broker, *arguments, **options):
-    return subprocess.run([str(BINARY), *arguments, "-b", broker.address], check=True, timeout=60,
-                          stdout=subprocess.PIPE, **options).stdout
+martlet = functools.partial(command_line.martlet, capture_output=False, stdout=subprocess.PIPE, text=False, timeout=60)
 
 
 def test_recreated_topic_has_no_records_from_the_deleted_topic(broker):
     for generation in range(4):
         martlet(broker, "topic", "create", "again", "--partitions", "1")
-        assert martlet(broker, "consume", "again", "--offset", "start", "-e") == b""
+        assert martlet(broker, "consume", "again", "--offset", "start", "-e").stdout == b""
         martlet(broker, "produce", "again", input=f"record of {generation}\n".encode())
         broker.kill()
         broker.start()
-        assert martlet(broker, "consume", "again", "--offset", "start", "-e") == f"record of {generation}\n".encode()
+        assert martlet(broker, "consume", "again", "--offset", "start", "-e").stdout == f"record of {generation}\n".encode()
         martlet(broker, "topic", "delete", "again", "-y")
         if generation % 2:
             broker.kill()

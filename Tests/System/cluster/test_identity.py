@@ -1,6 +1,7 @@
 """A log directory belongs to one node of one cluster, and only one process can use it at a time."""
 import subprocess
 
+from command_line import random_uuid, run_martlet
 from harness import BINARY, free_port, until
 
 
@@ -82,10 +83,6 @@ log.retention.check.interval.ms=300000
 def test_default_kafka_server_properties_are_accepted(tmp_path):
     file = tmp_path / "server.properties"
     file.write_text(KAFKA_DEFAULT_CONFIG.format(port=free_port(), controller=free_port(), folder=tmp_path / "data"))
-    result = subprocess.run([str(BINARY), "config", "check", str(file)], capture_output=True, text=True, timeout=30)
-    assert result.returncode == 0, result.stdout + result.stderr
-    cluster = subprocess.run([str(BINARY), "storage", "random-uuid"], capture_output=True, text=True, check=True).stdout.strip()
-    result = subprocess.run(
-        [str(BINARY), "storage", "format", "--standalone", "--cluster-id", cluster, "--config", str(file)],
-        capture_output=True, text=True, timeout=30)
-    assert result.returncode == 0, result.stderr
+    run_martlet("config", "check", file, timeout=30)
+    cluster = random_uuid()
+    run_martlet("storage", "format", "--standalone", "--cluster-id", cluster, "--config", file, timeout=30)

@@ -1,10 +1,10 @@
 """Static voters (kraft.version 0), and the upgrade to voters stored in the metadata log (KIP-853)."""
 import json
-import subprocess
 
-from harness import BINARY, until
+from command_line import martlet, run_martlet
+from harness import until
 from kafka.admin import KafkaAdminClient
-from operations_fixtures import healthy, martlet
+from operations_fixtures import healthy
 from quorum_fixtures import cluster, create, live, make_node, nodes  # noqa: F401
 from replication_fixtures import three_nodes  # noqa: F401
 
@@ -20,7 +20,7 @@ def kraft_version(node):
 
 def directories(nodes):
     """Returns each voter's directory ID, as known to the quorum leader."""
-    replicas = json.loads(martlet(nodes, "cluster", "quorum", "-o", "json"))["replicas"]
+    replicas = json.loads(martlet(nodes, "cluster", "quorum", "-o", "json").stdout)["replicas"]
     return {entry["node"]: entry["directory"] for entry in replicas if entry["role"] != "observer"}
 
 
@@ -41,9 +41,7 @@ def test_static_quorum_is_upgraded_to_dynamic_voters(three_nodes):
     healthy(three_nodes)
     assert [kraft_version(node) for node in three_nodes] == [1, 1, 1] and directories(three_nodes) == named
     for node in three_nodes:
-        found = json.loads(subprocess.run(
-            [str(BINARY), "cluster", "image", str(node.directory), "-o", "json"], capture_output=True, text=True,
-            check=True).stdout)
+        found = json.loads(run_martlet("cluster", "image", node.directory, "-o", "json", timeout=None).stdout)
         assert found["kraftVersion"] == 1 and {voter["id"]: voter["directoryId"] for voter in found["voters"]} == named
 
 
@@ -51,9 +49,7 @@ def test_storage_format_validates_and_applies_kraft_version(make_node, cluster):
     node = make_node(20000, controller_quorum_voters="1@127.0.0.1:20000")
 
     def format(*args):
-        return subprocess.run(
-            [str(BINARY), "storage", "format", "-t", cluster, "-c", "/dev/null", *node.flags, *args],
-            capture_output=True, text=True)
+        return run_martlet("storage", "format", "-t", cluster, "-c", "/dev/null", *node.flags, *args, check=False, timeout=None)
 
     refused = format("--feature", "kraft.version=0", "--standalone")
     assert refused.returncode != 0 and "--standalone" in refused.stderr
@@ -63,6 +59,5 @@ def test_storage_format_validates_and_applies_kraft_version(make_node, cluster):
     assert refused.returncode != 0 and "must be 0 or 1" in refused.stderr
     result = format("--feature", "kraft.version=0")
     assert result.returncode == 0, result.stderr
-    found = json.loads(subprocess.run(
-        [str(BINARY), "cluster", "image", str(node.directory), "-o", "json"], capture_output=True, text=True, check=True).stdout)
+    found = json.loads(run_martlet("cluster", "image", node.directory, "-o", "json", timeout=None).stdout)
     assert found["kraftVersion"] == 0 and found["voters"] == []

@@ -2,14 +2,14 @@
 import json
 import shutil
 import signal
-import subprocess
 import threading
 
 import pytest
+from command_line import run_martlet
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from disk_faults import FaultyDisk
-from harness import BINARY, free_port, until
+from harness import free_port, until
 from kafka import errors
 from kafka.admin import KafkaAdminClient
 from quorum_fixtures import cluster, live, make_node  # noqa: F401
@@ -305,8 +305,7 @@ def directory_ids(node):
 
 def assigned_directory_id(node, number):
     """Returns the directory ID of the replica on broker `number`, according to the metadata on `node`."""
-    found = subprocess.run(
-        [str(BINARY), "cluster", "image", str(node.paths[0]), "-o", "json"], capture_output=True, text=True)
+    found = run_martlet("cluster", "image", node.paths[0], "-o", "json", check=False, timeout=None)
     (partition,) = next(topic for topic in json.loads(found.stdout)["topics"] if topic["name"] == TOPIC)["partitions"]
     return partition["directories"][partition["replicas"].index(number)]
 

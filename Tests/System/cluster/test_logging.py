@@ -1,19 +1,13 @@
 """Log levels, DEBUG output, JSON logs and `martlet log-level`."""
 import json
 import signal
-import subprocess
 
 import pika
 import pytest
 from amqp_fixtures import connect, make_amqp  # noqa: F401
-from harness import BINARY, free_port, until
+from command_line import martlet, run_martlet
+from harness import free_port, until
 from sasl_fixtures import AuthBroker
-
-
-def martlet(broker, *args, status=0, **options):
-    result = subprocess.run([str(BINARY), *args, "-b", broker.address], capture_output=True, text=True, timeout=120, **options)
-    assert result.returncode == status, result
-    return result
 
 
 def levels(broker, *args):
@@ -46,9 +40,9 @@ def test_levels_are_set_at_startup_changed_and_reset(make_broker):
     changed = levels(broker, "error", "group=info")
     assert (changed["fetch"], changed["connection"], changed["group"]) == ("ERROR", "DEBUG", "INFO")
 
-    assert "did you mean request?" in martlet(broker, "log-level", "info", "requests=debug", status=3).stderr
-    assert "expected LEVEL or COMPONENT=LEVEL" in martlet(broker, "log-level", "loud", status=2).stderr
-    assert "the running brokers are 1" in martlet(broker, "log-level", "--node", "7", status=3).stderr
+    assert "did you mean request?" in martlet(broker, "log-level", "info", "requests=debug", code=3).stderr
+    assert "expected LEVEL or COMPONENT=LEVEL" in martlet(broker, "log-level", "loud", code=2).stderr
+    assert "the running brokers are 1" in martlet(broker, "log-level", "--node", "7", code=3).stderr
     assert levels(broker) == changed
     assert levels(broker, "--reset") == startup
 
@@ -57,7 +51,7 @@ def test_levels_are_set_at_startup_changed_and_reset(make_broker):
     ("--log-level", "loud", "LEVEL is one of"), ("--log-level", "conection=debug", "COMPONENT is one of broker,"),
     ("--log-format", "xml", "one of text, json")])
 def test_invalid_flags_prevent_startup(tmp_path, flag, value, error):
-    result = subprocess.run([str(BINARY), "broker", flag, value], cwd=tmp_path, capture_output=True, text=True, timeout=60)
+    result = run_martlet("broker", flag, value, check=False, cwd=tmp_path, timeout=60)
     assert result.returncode == 1 and f"{flag}: martlet.log." in result.stderr and error in result.stderr
 
 
@@ -67,7 +61,7 @@ def test_debug_output_explains_clients_and_the_cluster(make_amqp):  # noqa: F811
     martlet(broker, "topic", "create", "orders")
     logged(broker, "metadata", "topic-created", subject="orders")
     client = 'shop "7"\n\x1b[2J'
-    martlet(broker, "topic", "create", "orders", "--client-id", client, status=1)
+    martlet(broker, "topic", "create", "orders", "--client-id", client, code=1)
     failure = logged(broker, "request", "failed", api="CreateTopics", errors="TOPIC_ALREADY_EXISTS")
     assert failure["client"] == r'shop "7"\n\u{1b}[2J'
     assert logged(broker, "connection", "disconnected", peer=failure["peer"])["principal"] == "User:ANONYMOUS"
@@ -112,8 +106,7 @@ def test_warnings_and_crashes_are_json(make_broker):
 
 
 def test_a_failed_start_is_json(broker, tmp_path):
-    result = subprocess.run(
-        [str(BINARY), "broker", "--log-format", "json", "--set", f"listeners=PLAINTEXT://127.0.0.1:{free_port()}",
-         "--set", f"martlet.admin.listener=http://{broker.address}"], cwd=tmp_path, capture_output=True, text=True, timeout=60)
+    result = run_martlet("broker", "--log-format", "json", "--set", f"listeners=PLAINTEXT://127.0.0.1:{free_port()}",
+                         "--set", f"martlet.admin.listener=http://{broker.address}", check=False, cwd=tmp_path, timeout=60)
     last = [json.loads(line) for line in result.stderr.splitlines()][-1]
     assert result.returncode == 1 and last["message"] == "cannot start" and broker.address in last["fields"]["reason"]

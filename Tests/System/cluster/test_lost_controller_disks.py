@@ -1,22 +1,22 @@
 """Controllers that lose their disks, or parts of their metadata."""
+import functools
 import json
 import re
 import shlex
 import shutil
 import subprocess
 
+import command_line
 import data_files
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-from harness import BINARY, free_port, until
+from harness import free_port, until
 from quorum_fixtures import cluster, create, live, make_node, topics  # noqa: F401
 
+martlet = functools.partial(command_line.run_martlet, check=False, stdin=subprocess.DEVNULL)
+
 METADATA = "__cluster_metadata-0"
-
-
-def martlet(*words):
-    return subprocess.run([BINARY, *map(str, words)], capture_output=True, text=True, timeout=120, stdin=subprocess.DEVNULL)
 
 
 def make_voters(make_node, count=3, **settings):

@@ -1,10 +1,10 @@
 """Memory for large Metadata responses is bounded: a client that does not read them has only a few buffered."""
 import socket
 import struct
-import subprocess
 
 import pytest
-from harness import BINARY, until
+from command_line import martlet
+from harness import until
 
 PARTITIONS = 3000
 # Enough connections that the broker's background work, such as checkpointing all partitions, is negligible by
@@ -32,8 +32,7 @@ def receive(connection, count):
 
 @pytest.mark.release
 def test_memory_for_unread_responses_is_bounded(broker):
-    subprocess.run([BINARY, "topic", "create", "many", "--partitions", str(PARTITIONS), "--timeout", "60s", "-b", broker.address],
-                   check=True, capture_output=True)
+    martlet(broker, "topic", "create", "many", "--partitions", PARTITIONS, "--timeout", "60s", text=False, timeout=None)
     connections = [socket.create_connection(("127.0.0.1", broker.port)) for _ in range(CONNECTIONS)]
 
     def response_size():

@@ -1,17 +1,15 @@
 """Reads Apache Kafka's metadata log with `martlet cluster image`, and compares each field with Kafka's recorded responses."""
 import json
-import subprocess
 
 import pytest
 import recorded
-from harness import BINARY
+from command_line import run_martlet
 
 TOPIC, BROKER, CLIENT_METRICS, GROUP = 2, 4, 16, 32
 
 
 def image(directory):
-    result = subprocess.run([str(BINARY), "cluster", "image", str(directory), "-o", "json"], capture_output=True, text=True)
-    assert result.returncode == 0, result.stderr
+    result = run_martlet("cluster", "image", directory, "-o", "json", timeout=None)
     return json.loads(result.stdout)
 
 
@@ -109,5 +107,5 @@ def test_multi_node_cluster_metadata_is_read_completely(tmp_path):
 
 
 def test_directory_without_metadata_is_reported(tmp_path):
-    result = subprocess.run([str(BINARY), "cluster", "image", str(tmp_path)], capture_output=True, text=True)
+    result = run_martlet("cluster", "image", tmp_path, check=False, timeout=None)
     assert result.returncode != 0 and "no metadata log" in result.stderr

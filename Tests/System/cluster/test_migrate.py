@@ -1,6 +1,7 @@
 """Replaces every node of a running cluster under load, using the commands in Docs/guides/migrate-from-kafka.md."""
 import subprocess
 
+from command_line import random_uuid, run_martlet
 from harness import BINARY, free_port
 from tour_fixtures import run
 
@@ -34,17 +35,13 @@ martlet offsets -g readers
 """
 
 
-def martlet(*args):
-    return subprocess.run([str(BINARY), *map(str, args)], capture_output=True, text=True, check=True).stdout.strip()
-
-
 def test_new_nodes_take_over_a_running_cluster(tmp_path):
     ports = {node: free_port() for node in (1, 2, 3)}
     brokers = ",".join(f"127.0.0.1:{port}" for port in ports.values())
     controllers = ",".join(f"127.0.0.1:{port + 1}" for port in ports.values())
     # The voters are stored in the metadata log, as in a Kafka 4 cluster.
-    voters = ",".join(f"{node}@127.0.0.1:{port + 1}:{martlet('storage', 'random-uuid')}" for node, port in ports.items())
-    cluster = martlet("storage", "random-uuid")
+    voters = ",".join(f"{node}@127.0.0.1:{port + 1}:{random_uuid()}" for node, port in ports.items())
+    cluster = random_uuid()
     processes = []
     try:
         for node, port in ports.items():
@@ -52,7 +49,7 @@ def test_new_nodes_take_over_a_running_cluster(tmp_path):
             directory.mkdir()
             file = directory / "server.properties"
             file.write_text(SETTINGS.format(node=node, port=port, controller=port + 1, controllers=controllers, folder=directory))
-            martlet("storage", "format", "-t", cluster, "-c", file, "--initial-controllers", voters)
+            run_martlet("storage", "format", "-t", cluster, "-c", file, "--initial-controllers", voters, timeout=None)
             process = subprocess.Popen([str(BINARY), "broker", str(file)], stderr=open(directory / "log", "wb"))
             (directory / "pid").write_text(f"{process.pid}\n")
             processes.append(process)

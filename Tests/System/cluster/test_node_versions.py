@@ -1,18 +1,14 @@
 """`martlet cluster nodes` and the console show the version and commit of each node."""
 import json
-import subprocess
 
+from command_line import martlet, run_martlet
 from console_pages_fixtures import page
-from harness import BINARY, free_port, until
+from harness import free_port, until
 from quorum_fixtures import cluster, make_node  # noqa: F401
 
 
-def martlet(*args):
-    return subprocess.run([str(BINARY), *args], capture_output=True, text=True, check=True, timeout=120).stdout
-
-
 def test_brokers_and_dedicated_controllers_show_their_versions(make_node):  # noqa: F811
-    build = json.loads(martlet("version", "-o", "json"))
+    build = json.loads(run_martlet("version", "-o", "json").stdout)
     version, commit = build["version"], build["revision"] or None
     port = free_port()
     common = {"controller_quorum_voters": f"1@127.0.0.1:{port}", "martlet_admin_listener": "http://127.0.0.1:0"}
@@ -22,12 +18,12 @@ def test_brokers_and_dedicated_controllers_show_their_versions(make_node):  # no
         node.start()
 
     def nodes(*flags):
-        return martlet("cluster", "nodes", "-b", first.address, *flags)
+        return run_martlet("cluster", "nodes", "-b", first.address, *flags).stdout
 
     def summary(*flags):
         return [(row["node"], row["state"], row["version"], row["commit"]) for row in json.loads(nodes("-o", "json", *flags))]
 
-    martlet("cluster", "health", "--wait", "1m", "--brokers", "2", "-b", first.address)
+    martlet(first, "cluster", "health", "--wait", "1m", "--brokers", "2")
     assert summary("--all") == [(node, "alive", version, commit) for node in (2, 3, 1)]
     heading, *_, last = (line.split() for line in nodes().splitlines())
     assert heading[-3:] == ["ROLE", "VERSION", "COMMIT"]

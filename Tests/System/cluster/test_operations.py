@@ -7,11 +7,12 @@ import sys
 
 import pytest
 from admin_listener import admin_port, send_request
+from command_line import martlet
 from confluent_kafka import Producer
 from harness import BINARY, FULL, ROOT, free_port, resume_process, pause, until
 from history import Writer
 from missing_records_fixtures import stop
-from operations_fixtures import check, healthy, martlet, node_of
+from operations_fixtures import check, healthy, node_of
 from quorum_fixtures import cluster, is_open, live, make_node, nodes, topics  # noqa: F401
 from replication_fixtures import addresses, consume, described, in_sync, make, produce, three_nodes  # noqa: F401
 
@@ -54,7 +55,7 @@ def test_a_stalled_node_is_replaced_and_comes_back(three_nodes, role):
     if role == "leader":
         victim = node_of(three_nodes, described(three_nodes, "stalled")[0].leader)
     else:
-        victim = node_of(three_nodes, json.loads(martlet(three_nodes, "cluster", "quorum", "-o", "json"))["leader"])
+        victim = node_of(three_nodes, json.loads(martlet(three_nodes, "cluster", "quorum", "-o", "json").stdout)["leader"])
     pause(victim.process)
     others = [node for node in three_nodes if node is not victim]
     until(lambda: all(p.leader not in (victim.number, -1) for p in described(others, "stalled").values()), 60)
@@ -91,25 +92,25 @@ def test_health_exit_code_reflects_the_problem(three_nodes):
     make(three_nodes, "health", 3, min_insync_replicas="2")
     in_sync(three_nodes, "health", 3)
     make(three_nodes, "single", 3, 1)
-    assert json.loads(martlet(three_nodes, "cluster", "health", "-o", "json"))["healthy"]
+    assert json.loads(martlet(three_nodes, "cluster", "health", "-o", "json").stdout)["healthy"]
     victim = three_nodes[0]
     victim.kill()
     others = three_nodes[1:]
     until(lambda: all(len(live(node.address)) == 2 for node in others))
     in_sync(others, "health", 2)
-    report = json.loads(martlet(others, "cluster", "health", "-o", "json", code=11))
+    report = json.loads(martlet(others, "cluster", "health", "-o", "json", code=11).stdout)
     assert {problem["kind"] for problem in report["problems"]} >= {"offline-partition", "fenced-broker", "under-replicated"}
     martlet(others, "topic", "delete", "single", "-y")
     until(lambda: all("single" not in topics(node) for node in others))
     martlet(others, "cluster", "health", code=10)
     others[0].kill()
     # If the survivor is the quorum leader, it resigns after not hearing from a majority for a while.
-    until(lambda: subprocess.run(
-        [str(BINARY), "cluster", "health", "--timeout", "4s", "-b", addresses(three_nodes)], capture_output=True).returncode == 12)
+    until(lambda: martlet(
+        three_nodes, "cluster", "health", "--timeout", "4s", check=False, text=False, timeout=None).returncode == 12)
     victim.start()
     others[0].start()
     healthy(three_nodes)
-    assert json.loads(martlet(three_nodes, "cluster", "status", "-o", "json"))["brokers"] == 3
+    assert json.loads(martlet(three_nodes, "cluster", "status", "-o", "json").stdout)["brokers"] == 3
 
 
 def test_health_waits_for_the_expected_number_of_brokers(make_node):
@@ -118,14 +119,14 @@ def test_health_waits_for_the_expected_number_of_brokers(make_node):
     second = make_node(controller_quorum_voters=f"1@127.0.0.1:{port}")
     first.start()
     martlet([first], "cluster", "health", "--wait", "2m", "--brokers", "1")
-    assert "only 1 of 2" in martlet([first], "cluster", "health", "--wait", "1s", "--brokers", "2", code=10)
-    report = json.loads(martlet([first], "cluster", "health", "--brokers", "2", "-o", "json", code=10))
+    assert "only 1 of 2" in martlet([first], "cluster", "health", "--wait", "1s", "--brokers", "2", code=10).stdout
+    report = json.loads(martlet([first], "cluster", "health", "--brokers", "2", "-o", "json", code=10).stdout)
     assert not report["healthy"] and [problem["kind"] for problem in report["problems"]] == ["missing-brokers"]
     martlet([first], "cluster", "health", "--brokers", "0", code=2)
     martlet([first], "cluster", "health", "--brokers", "1", "--node", code=2)
     second.start()
     martlet([first], "cluster", "health", "--wait", "2m", "--brokers", "2")
-    assert len(json.loads(martlet([first], "cluster", "nodes", "-o", "json"))) == 2
+    assert len(json.loads(martlet([first], "cluster", "nodes", "-o", "json").stdout)) == 2
     martlet([first], "cluster", "health", "--wait", "2m", "--brokers", "1")
 
 
@@ -135,7 +136,7 @@ def test_node_waiting_for_quorum_reports_the_missing_voters(make_node):
     node = make_node(ports[0], controller_quorum_voters=voters)
     node.start()
     until(lambda: is_open(ports[0]))
-    report = json.loads(martlet([node], "cluster", "health", "--timeout", "1s", "-o", "json", code=12))
+    report = json.loads(martlet([node], "cluster", "health", "--timeout", "1s", "-o", "json", code=12).stdout)
     assert [problem["kind"] for problem in report["problems"]] == ["no-quorum"] and node.address in report["problems"][0]["text"]
     missing = f"unresponsive voters: 2 (127.0.0.1:{ports[1]}), 3 (127.0.0.1:{ports[2]})"
     until(lambda: missing in node.log.read_text(), 30)
@@ -143,8 +144,8 @@ def test_node_waiting_for_quorum_reports_the_missing_voters(make_node):
 
 def test_health_reports_full_disks_and_offline_log_directories(make_broker_on, tmp_path):
     full = make_broker_on(tmp_path / "full", f"martlet.disk.reserve.bytes={2 ** 60}")
-    report = until(lambda: json.loads(subprocess.run(
-        [BINARY, "cluster", "health", "-o", "json", "-b", full.address], capture_output=True).stdout)["problems"])
+    report = until(lambda: json.loads(martlet(full, "cluster", "health", "-o", "json", check=False, text=False,
+                                              timeout=None).stdout)["problems"])
     assert [problem["kind"] for problem in report] == ["full-disk"] and str(tmp_path / "full") in report[0]["text"]
     martlet([full], "cluster", "health", code=11)
     degraded = make_broker_on(tmp_path / "good", f"log.dirs={tmp_path}/good,{tmp_path}/file")
@@ -153,7 +154,7 @@ def test_health_reports_full_disks_and_offline_log_directories(make_broker_on, t
     shutil.rmtree(tmp_path / "file")
     (tmp_path / "file").write_text("")
     degraded.start()
-    report = json.loads(martlet([degraded], "cluster", "health", "-o", "json", code=10))["problems"]
+    report = json.loads(martlet([degraded], "cluster", "health", "-o", "json", code=10).stdout)["problems"]
     assert [problem["kind"] for problem in report] == ["offline-folder"] and str(tmp_path / "file") in report[0]["text"]
 
 
@@ -164,7 +165,7 @@ def test_drain_moves_leadership_and_decommission_removes_the_broker(three_nodes,
     until(lambda: len(live(three_nodes[0].address)) == 4)
     make(three_nodes, "work", 8, 3, min_insync_replicas="2")
     produce(three_nodes, "work", range(1000))
-    assert json.loads(martlet(three_nodes, "cluster", "drain", "4", "-o", "json"))["executed"] is False
+    assert json.loads(martlet(three_nodes, "cluster", "drain", "4", "-o", "json").stdout)["executed"] is False
     assert any(p.leader == 4 for p in described(three_nodes, "work").values())
     martlet(three_nodes, "cluster", "drain", "4", "--execute")
     # The broker that responds may lag slightly behind the one that the command checked.
@@ -179,7 +180,7 @@ def test_drain_moves_leadership_and_decommission_removes_the_broker(three_nodes,
         if "stop its process now" in line:
             fourth.process.terminate()
     assert removal.wait(timeout=60) == 0
-    until(lambda: [row["node"] for row in json.loads(martlet(three_nodes, "cluster", "nodes", "-o", "json"))] == [1, 2, 3])
+    until(lambda: [row["node"] for row in json.loads(martlet(three_nodes, "cluster", "nodes", "-o", "json").stdout)] == [1, 2, 3])
     martlet(three_nodes, "cluster", "decommission", "4", "--check")
     martlet(three_nodes, "cluster", "reassign", "work", "--to", "1,9", code=3)
     martlet(three_nodes, "cluster", "elect", "preferred", "work:0:1", code=2)
@@ -206,7 +207,7 @@ def test_manual_unclean_election_immediately_elects_an_out_of_sync_replica(three
     until(lambda: described(rest, "work")[0].leader == -1)
     # Only a broker that is no longer fenced can be elected.
     until(lambda: all(follower.number in live(node.address) for node in rest))
-    until(lambda: martlet(rest, "cluster", "elect", "unclean", "work:0", "-y") is not None)
+    until(lambda: martlet(rest, "cluster", "elect", "unclean", "work:0", "-y").stdout is not None)
     until(lambda: described(rest, "work")[0].leader == follower.number)
     produce(rest, "work", range(200, 300))
     assert sorted(consume(rest, "work", 200, 1)) == [*range(100), *range(200, 300)]
@@ -228,7 +229,7 @@ def console(node):
 
 def voter_silence(nodes, voter):
     """Returns the seconds since the quorum leader last heard from the voter, or 0 while no node reports the metric."""
-    rows = json.loads(martlet(nodes, "cluster", "metrics", "voter_silence", "-o", "json"))
+    rows = json.loads(martlet(nodes, "cluster", "metrics", "voter_silence", "-o", "json").stdout)
     return max((row["value"] for row in rows if f'voter="{voter}"' in row["name"]), default=0)
 
 
@@ -246,9 +247,9 @@ def test_lost_voter_is_reported_by_console_health_doctor_and_metrics(make_node):
     voter.kill()
     lost = until(lambda: (page := console(brokers[0])) and "Voter 3 is not fetching" in page and page, 60)
     assert "Cluster healthy" not in lost
-    report = json.loads(martlet(brokers, "cluster", "health", "-o", "json", code=10))
+    report = json.loads(martlet(brokers, "cluster", "health", "-o", "json", code=10).stdout)
     assert [problem["kind"] for problem in report["problems"]] == ["silent-voter"]
-    assert "the cluster currently has 1 problem: voter 3 is not fetching" in martlet(brokers, "doctor", code=1)
+    assert "the cluster currently has 1 problem: voter 3 is not fetching" in martlet(brokers, "doctor", code=1).stdout
     # If the lost voter was the quorum leader, its successor measures the silence from its own election.
     until(lambda: voter_silence(brokers, 3) > 10, 60)
 
@@ -260,8 +261,8 @@ def test_health_summarizes_a_down_broker_in_a_few_lines(three_nodes):
     until(lambda: all(len(live(node.address)) == 2 for node in three_nodes[:2]))
     in_sync(three_nodes[:2], "wide", 2)
     kinds = ["fenced-broker", "silent-voter", "under-replicated"]
-    output = until(lambda: (lines := martlet(three_nodes[:2], "cluster", "health", "--no-headers", code=10).splitlines())
+    output = until(lambda: (lines := martlet(three_nodes[:2], "cluster", "health", "--no-headers", code=10).stdout.splitlines())
                  and [line.split()[0] for line in lines] == kinds and lines, 60)
     assert "40 partitions have an out-of-sync replica on broker 3" in output[2] and "check its log and start it" in output[0]
-    every = martlet(three_nodes[:2], "cluster", "health", "--all", "--no-headers", code=10).splitlines()
+    every = martlet(three_nodes[:2], "cluster", "health", "--all", "--no-headers", code=10).stdout.splitlines()
     assert len(every) == 42 and "wide-7 has an out-of-sync replica on broker 3" in "\n".join(every)

@@ -1,17 +1,16 @@
 """A node that finds a port in use names the setting of that listener."""
 import socket
-import subprocess
 
 import pytest
-from harness import BINARY, free_port
+from command_line import run_martlet
+from harness import free_port
 
 
 def failure(directory, settings):
     defaults = {"log.dirs": directory, "listeners": "PLAINTEXT://127.0.0.1:0", "martlet.admin.listener": "",
                 "martlet.amqp.listeners": "AMQP://127.0.0.1:0", "martlet.management.listener": ""}
     flags = [flag for name, value in (defaults | settings).items() for flag in ("--set", f"{name}={value}")]
-    result = subprocess.run([str(BINARY), "broker", *flags], capture_output=True, text=True, timeout=60)
-    assert result.returncode == 1, result
+    result = run_martlet("broker", *flags, code=1, timeout=60)
     return result.stderr.splitlines()[-1]
 
 

@@ -5,6 +5,7 @@ Covers killing or pausing the active controller, and a broker that joins late.
 import signal
 import subprocess
 
+from command_line import martlet, random_uuid, run_martlet
 from harness import BINARY, free_port, resume_process, pause, has_signal_handlers, until
 from quorum_fixtures import cluster, create, is_open, live, make_node, nodes, topics  # noqa: F401
 
@@ -37,7 +38,7 @@ def test_command_sent_to_a_controller_port_explains_the_mistake(make_node):
     until(lambda: live(node.address))
 
     def run_on_controller(*args):
-        return subprocess.run([str(BINARY), *args, "-b", f"127.0.0.1:{port}"], capture_output=True, text=True, timeout=30)
+        return martlet(f"127.0.0.1:{port}", *args, check=False, timeout=30)
 
     for args in (["cluster", "health"], ["topic", "list"], ["consume", "t", "-e"], ["consume", "t", "-g", "g"]):
         result = run_on_controller(*args)
@@ -109,9 +110,7 @@ def create_more(nodes):
 
 def test_dynamic_voters_are_formatted_described_and_removed(make_node, cluster):
     ports = [free_port() for _ in range(3)]
-    directories = [
-        subprocess.run([str(BINARY), "storage", "random-uuid"], capture_output=True, text=True, check=True).stdout.strip()
-        for _ in ports]
+    directories = [random_uuid() for _ in ports]
     servers = ",".join(f"127.0.0.1:{port}" for port in ports)
     initial = ",".join(f"{n}@127.0.0.1:{port}:{directory}" for n, (port, directory) in enumerate(zip(ports, directories), 1))
     nodes = [make_node(port, controller_quorum_bootstrap_servers=servers) for port in ports]
@@ -124,8 +123,7 @@ def test_dynamic_voters_are_formatted_described_and_removed(make_node, cluster):
     for node in nodes:
         until(lambda: len(live(node.address)) == 3)
     create(nodes[2], "made")
-    result = subprocess.run(
-        [str(BINARY), "cluster", "quorum", "--bootstrap-server", nodes[0].address], capture_output=True, text=True, check=True)
+    result = run_martlet("cluster", "quorum", "--bootstrap-server", nodes[0].address, timeout=None)
     rows = [line.split() for line in result.stdout.splitlines()[1:]]
     assert sorted(row[1] for row in rows) == ["follower", "follower", "leader"]
     assert {row[5] for row in rows} == set(directories)
@@ -138,8 +136,7 @@ def test_dynamic_voters_are_formatted_described_and_removed(make_node, cluster):
         if "stop its process now" in line:
             nodes[2].process.terminate()
     assert removal.wait(timeout=60) == 0 and "node 3 is no longer a voter\n" in reports, reports
-    result = subprocess.run(
-        [str(BINARY), "cluster", "quorum", "--bootstrap-server", nodes[0].address], capture_output=True, text=True, check=True)
+    result = run_martlet("cluster", "quorum", "--bootstrap-server", nodes[0].address, timeout=None)
     assert sorted(line.split()[:2] for line in result.stdout.splitlines()[1:] if line.split()[1] != "observer") in (
         [["1", "leader"], ["2", "follower"]], [["1", "follower"], ["2", "leader"]])
 
@@ -149,7 +146,7 @@ def test_broker_with_the_wrong_cluster_id_logs_the_cause_and_exits(make_node):
     own = make_node(port)
     own.start()
     until(lambda: len(live(own.address)) == 1)
-    other = subprocess.run([str(BINARY), "storage", "random-uuid"], capture_output=True, text=True, check=True).stdout.strip()
+    other = random_uuid()
     foreign = make_node(
         controller_quorum_bootstrap_servers=f"127.0.0.1:{port}", cluster_id=other, initial_broker_registration_timeout_ms=2000)
     foreign.start()
@@ -169,8 +166,7 @@ def test_observer_controller_auto_joins_the_voters(make_node, cluster):
         node.start()
 
     def roles():
-        result = subprocess.run(
-            [str(BINARY), "cluster", "quorum", "--bootstrap-server", nodes[1].address], capture_output=True, text=True)
+        result = run_martlet("cluster", "quorum", "--bootstrap-server", nodes[1].address, check=False, timeout=None)
         return sorted(line.split()[1] for line in result.stdout.splitlines()[1:])
 
     until(lambda: len(live(nodes[1].address)) == 2)

@@ -1,8 +1,8 @@
 """Automatic rebalancing returns leadership to a restarted broker only once its peers reach its inter-broker listener."""
 import pytest
+from command_line import martlet
 from harness import free_port, until
 from lossy_proxy import LossyProxy
-from operations_fixtures import martlet
 from quorum_fixtures import cluster, live, make_node  # noqa: F401
 from replication_fixtures import described, in_sync, make
 
@@ -65,11 +65,11 @@ def test_balancer_waits_while_the_address_belongs_to_another_broker(make_node, p
     cause = f"another node responds at 127.0.0.1:{proxy.port}"
 
     def health():
-        return martlet(peers, "cluster", "health", "--wait", "60s")
+        return martlet(peers, "cluster", "health", "--wait", "60s").stdout
 
     def wait_for_pause():
         reason = f"broker 1 cannot reach broker 3: {cause}"
-        until(lambda: brokers.leader_count(last) or reason in martlet(peers, "cluster", "balance"))
+        until(lambda: brokers.leader_count(last) or reason in martlet(peers, "cluster", "balance").stdout)
         assert brokers.leader_count(last) == 0
 
     brokers.resolve_to(peers[0])

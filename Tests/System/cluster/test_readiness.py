@@ -2,8 +2,8 @@
 import contextlib
 
 from admin_listener import send_request
+from command_line import martlet
 from harness import free_port, until
-from operations_fixtures import martlet
 from quorum_fixtures import cluster, live, make_node  # noqa: F401
 from replication_fixtures import described, in_sync, produce
 

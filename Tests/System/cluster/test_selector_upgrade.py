@@ -7,10 +7,10 @@ import urllib.parse
 import pika
 import pytest
 from amqp_fixtures import connect, drain
+from command_line import martlet
 from harness import free_port, until
 from quorum_fixtures import cluster, make_node  # noqa: F401
 from raw_client import RawClient
-from share_groups import martlet
 
 SELECTORS_LEVEL = 6
 SELECTOR = {"x-selector": "amount > 100"}

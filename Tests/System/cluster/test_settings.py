@@ -6,14 +6,9 @@ import socket
 import subprocess
 
 import pytest
+from command_line import run_martlet
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 from harness import BINARY, free_port, until
-
-
-def martlet(*args, environment=None, directory=None):
-    return subprocess.run(
-        [str(BINARY), *map(str, args)], capture_output=True, text=True, timeout=60, cwd=directory,
-        env=os.environ | (environment or {}))
 
 
 def changed(result):
@@ -28,46 +23,44 @@ SAVED = "# Größe\r\nnum.partitions=3\r\nbroker.rack=ä\r\n"
 def test_config_file_may_use_crlf_a_bom_or_utf16(tmp_path, encoding):
     file = tmp_path / "server.properties"
     file.write_bytes(SAVED.encode(encoding))
-    values = changed(martlet("config", "check", file, "--changed", "-o", "json"))
+    values = changed(run_martlet("config", "check", file, "--changed", "-o", "json", check=False, timeout=60))
     assert values["num.partitions"] == "3" and values["broker.rack"] == "ä"
 
 
 def test_unsupported_encoding_is_reported_with_the_line_number(tmp_path):
     file = tmp_path / "server.properties"
     file.write_bytes(SAVED.encode("latin-1"))
-    result = martlet("config", "check", file)
+    result = run_martlet("config", "check", file, check=False, timeout=60)
     assert result.returncode == 1 and f"{file}: line 3 is not UTF-8" in result.stderr
 
 
 def test_a_pipe_is_read_like_a_file(tmp_path):
-    done = subprocess.run(
-        [str(BINARY), "config", "check", "/dev/stdin", "--changed", "-o", "json"], input="num.partitions=7\n", capture_output=True,
-        text=True, timeout=60)
+    done = run_martlet("config", "check", "/dev/stdin", "--changed", "-o", "json", check=False, input="num.partitions=7\n",
+                       timeout=60)
     assert changed(done)["num.partitions"] == "7"
 
 
 def test_all_config_errors_are_reported_at_once_and_as_json(tmp_path):
     file = tmp_path / "server.properties"
     file.write_text("num.partition=3\nlog.segment.bytes=1GB\nzookeeper.connect=localhost:2181\nlog.dirs=~/data\n")
-    result = martlet("config", "check", file, "-o", "json")
-    assert result.returncode == 1
+    result = run_martlet("config", "check", file, "-o", "json", code=1, timeout=60)
     assert "use log.segment.bytes=1073741824" in result.stderr and f"{file}:4: log.dirs" in result.stderr
     errors = json.loads(result.stdout)["errors"]
     assert [error["place"] for error in errors] == [f"{file}:{line}" for line in (1, 2, 3, 4)]
     # Starting a broker with this file creates nothing on disk.
-    assert martlet("broker", file, directory=tmp_path).returncode == 1
+    run_martlet("broker", file, code=1, cwd=tmp_path, timeout=60)
     assert [each.name for each in tmp_path.iterdir()] == ["server.properties"]
 
 
 def test_unknown_settings_share_one_warning_and_fail_in_strict_mode(tmp_path):
     file = tmp_path / "server.properties"
     file.write_text("offsets.topic.min.isr=1\nown.plug.in=secret\n")
-    result = martlet("config", "check", file, "--changed", "-o", "json")
+    result = run_martlet("config", "check", file, "--changed", "-o", "json", check=False, timeout=60)
     assert result.returncode == 0 and result.stderr.count("unknown") == 1, result
     assert "unknown settings: offsets.topic.min.isr, own.plug.in;" in result.stderr and "secret" not in result.stdout
     values = {value["name"]: value["support"] for value in json.loads(result.stdout)["values"]}
     assert values["own.plug.in"] == "unknown"
-    strict = martlet("config", "check", file, "--strict")
+    strict = run_martlet("config", "check", file, "--strict", check=False, timeout=60)
     assert strict.returncode == 1 and f"{file}:1: offsets.topic.min.isr: is an unknown setting" in strict.stderr, strict
 
 
@@ -75,16 +68,17 @@ def test_unknown_settings_share_one_warning_and_fail_in_strict_mode(tmp_path):
 def test_unsupported_setting_requires_the_flag_or_its_old_name(tmp_path, flag):
     file = tmp_path / "server.properties"
     file.write_text("create.topic.policy.class.name=org.example.Policy\n")
-    refused = martlet("config", "check", file)
+    refused = run_martlet("config", "check", file, check=False, timeout=60)
     assert refused.returncode == 1 and "use --allow-unsupported" in refused.stderr, refused
-    assert martlet("config", "check", file, flag).returncode == 0
+    run_martlet("config", "check", file, flag, timeout=60)
 
 
 def test_kubernetes_and_container_image_environment_variables_are_accepted(tmp_path):
     environment = {
         "KAFKA_PORT": "tcp://10.0.0.1:9092", "KAFKA_SERVICE_HOST": "10.0.0.1", "KAFKA_PORT_9092_TCP_ADDR": "10.0.0.1",
         "CLUSTER_ID": "4L6g3nShT-eMCtK--X86sw", "KAFKA_NODE_ID": "1", "KAFKA_NUM_PARTITIONS": "3"}
-    result = martlet("config", "check", "--changed", "-o", "json", environment=environment, directory=tmp_path)
+    result = run_martlet("config", "check", "--changed", "-o", "json", check=False, env=os.environ | environment, cwd=tmp_path,
+                         timeout=60)
     values = changed(result)
     assert values["num.partitions"] == "3" and values["cluster.id"] == "4L6g3nShT-eMCtK--X86sw"
     assert "KAFKA_PORT" not in result.stderr and "KAFKA_SERVICE" not in result.stderr
@@ -96,7 +90,8 @@ def test_port_in_use_is_reported_before_storage_is_formatted(tmp_path):
         other.listen()
         port = other.getsockname()[1]
         data = tmp_path / "data"
-        result = martlet("broker", "--set", f"log.dirs={data}", "--set", f"listeners=PLAINTEXT://127.0.0.1:{port}")
+        result = run_martlet("broker", "--set", f"log.dirs={data}", "--set", f"listeners=PLAINTEXT://127.0.0.1:{port}", check=False,
+                             timeout=60)
     assert result.returncode == 1 and f"127.0.0.1:{port}" in result.stderr and "the port is already in use" in result.stderr
     assert not (data / "meta.properties").exists() and not (data / "__cluster_metadata-0").exists()
 

@@ -3,19 +3,17 @@ import os
 import pathlib
 import signal
 import socket
-import subprocess
 
 import pytest
-from harness import BINARY, Broker, free_port, until
+from command_line import run_martlet
+from harness import Broker, free_port, until
 
 
 def test_two_paths_to_the_same_log_directory_are_rejected(tmp_path):
     (tmp_path / "data").mkdir()
     (tmp_path / "link").symlink_to(tmp_path / "data")
-    result = subprocess.run(
-        [str(BINARY), "broker", "--set", f"log.dirs={tmp_path}/data,{tmp_path}/link", "--set",
-         f"listeners=PLAINTEXT://127.0.0.1:{free_port()}"], capture_output=True, text=True, timeout=30)
-    assert result.returncode == 1
+    result = run_martlet("broker", "--set", f"log.dirs={tmp_path}/data,{tmp_path}/link",
+                         "--set", f"listeners=PLAINTEXT://127.0.0.1:{free_port()}", code=1, timeout=30)
     assert f"{tmp_path}/data and {tmp_path}/link are the same directory" in result.stderr, result.stderr
 
 

@@ -3,10 +3,10 @@ import json
 import time
 
 import pytest
+from command_line import martlet
 from confluent_kafka import KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
 from harness import resume_process, pause, until
-from operations_fixtures import martlet
 from quorum_fixtures import cluster, live, make_node, nodes  # noqa: F401
 from replication_fixtures import addresses, described, in_sync, make, produce, three_nodes  # noqa: F401
 
@@ -63,9 +63,9 @@ def test_reassign_sets_and_clears_the_throttle(three_nodes):
     until(lambda: [settings(three_nodes, ResourceType.TOPIC, "held")[key] for key in LISTS] == [f"0:{number}", f"0:{other}"])
     for broker in (number, other):
         until(lambda: all(settings(three_nodes, ResourceType.BROKER, str(broker))[rate] == "524288" for rate in RATES))
-    assert json.loads(martlet(three_nodes, "cluster", "reassign", "-o", "json"))
+    assert json.loads(martlet(three_nodes, "cluster", "reassign", "-o", "json").stdout)
     started = time.monotonic()
-    until(lambda: not json.loads(martlet(three_nodes, "cluster", "reassign", "-o", "json")), 60)
+    until(lambda: not json.loads(martlet(three_nodes, "cluster", "reassign", "-o", "json").stdout), 60)
     assert time.monotonic() - started > 1
     # A broker's rate limit is kept while it still throttles another topic.
     make(three_nodes, "other", 1, 1)

@@ -3,11 +3,11 @@ import gzip
 import os
 import select
 import socket
-import subprocess
 
 import pytest
 from admin_listener import SETTING, admin_port, send_request
-from harness import BINARY, free_port, resume_process, pause, until
+from command_line import martlet, run_martlet
+from harness import free_port, resume_process, pause, until
 from quorum_fixtures import cluster, make_node  # noqa: F401
 
 
@@ -58,9 +58,8 @@ def test_idle_connections_are_evicted_for_new_clients(port):
 
 def test_input_is_bounded_while_a_response_is_being_sent(make_broker):
     broker = make_broker(SETTING, "message.max.bytes=20000000")
-    subprocess.run([BINARY, "topic", "create", "films", "-b", broker.address], check=True, capture_output=True)
-    subprocess.run([BINARY, "produce", "films", "--partition", "0", "-b", broker.address], input=b"x" * 16_000_000, check=True,
-                   capture_output=True)
+    martlet(broker, "topic", "create", "films", text=False, timeout=None)
+    martlet(broker, "produce", "films", "--partition", "0", input=b"x" * 16_000_000, text=False, timeout=None)
     port = admin_port(broker)
     with socket.socket() as client:
         client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
@@ -84,8 +83,7 @@ def test_running_node_is_ready_live_and_started(make_broker):
 
 
 def probe(port, *arguments):
-    return subprocess.run([BINARY, "cluster", "health", "--node", "--admin", f"http://127.0.0.1:{port}", *arguments],
-                          capture_output=True, text=True)
+    return run_martlet("cluster", "health", "--node", "--admin", f"http://127.0.0.1:{port}", *arguments, check=False, timeout=None)
 
 
 def test_health_command_probes_a_single_node(make_broker):
@@ -93,8 +91,8 @@ def test_health_command_probes_a_single_node(make_broker):
     port = admin_port(broker)
     until(lambda: probe(port).returncode == 0)
     assert probe(port).stdout == "ready\n" and probe(port, "--probe", "live").stdout == "live\n"
-    result = subprocess.run([BINARY, "cluster", "health", "--node", "-q"],
-                          env={**os.environ, "MARTLET_ADMIN_LISTENER": f"http://0.0.0.0:{port}"}, capture_output=True)
+    result = run_martlet("cluster", "health", "--node", "-q", check=False,
+                         env={**os.environ, "MARTLET_ADMIN_LISTENER": f"http://0.0.0.0:{port}"}, text=False, timeout=None)
     assert result.returncode == 0 and result.stdout == b""
     pause(broker.process)
     result = probe(port)
@@ -107,8 +105,8 @@ def test_health_command_probes_a_single_node(make_broker):
 def test_port_conflict_is_fatal_only_for_an_explicitly_configured_port(make_broker, tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as other:
         taken = other.getsockname()[1]
-        result = subprocess.run([BINARY, "broker", "--set", f"log.dirs={tmp_path}/x", "--set", "listeners=PLAINTEXT://127.0.0.1:0",
-                               "--set", f"martlet.admin.listener=http://127.0.0.1:{taken}"], capture_output=True, text=True)
+        result = run_martlet("broker", "--set", f"log.dirs={tmp_path}/x", "--set", "listeners=PLAINTEXT://127.0.0.1:0",
+                             "--set", f"martlet.admin.listener=http://127.0.0.1:{taken}", check=False, timeout=None)
     assert result.returncode == 1 and f"http://127.0.0.1:{taken} (martlet.admin.listener)" in result.stderr
     assert "the port is already in use" in result.stderr and not (tmp_path / "x").exists()
     first, second = make_broker(), make_broker()

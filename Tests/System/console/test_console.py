@@ -4,7 +4,6 @@ import os
 import re
 import socket
 import struct
-import subprocess
 import threading
 import time
 import urllib.parse
@@ -12,9 +11,10 @@ import urllib.parse
 import pytest
 from admin_listener import SETTING, admin_port, send_request
 from browser import Browser
+from command_line import martlet
 from confluent_kafka import AcknowledgeType, Consumer, Producer, TopicPartition
 from console_fixtures import MARKUP, browser, auth_broker, log_in, port, post, record, run, shop  # noqa: F401
-from harness import BINARY, FULL, until
+from harness import FULL, until
 from share_groups import SETTINGS as SHARE_SETTINGS
 from share_groups import produce, share_consumer
 from tls_fixtures import certificates, make_tls_broker  # noqa: F401
@@ -315,7 +315,7 @@ def test_hung_member_is_identified_and_does_not_block_an_offset_reset(shop):
 
     found = until(page_with_hung_member, 60, "the page names the member with its partitions")
     assert "one of these records" in found and re.search(r"since\s<time.*? \(\d\d(\.\d)?s ago\)", found)
-    explained = subprocess.run([str(BINARY), "group", "explain", "printers", "-b", shop.address], capture_output=True, text=True)
+    explained = martlet(shop, "group", "explain", "printers", check=False, timeout=None)
     assert "hung-printer at 127.0.0.1 has committed nothing" in explained.stderr
     result = []
     moves = "\n".join(f"{partition} 24 bills" for partition in range(4))

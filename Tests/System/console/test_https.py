@@ -12,6 +12,7 @@ import subprocess
 
 import pytest
 from certificates_fixtures import sign
+from command_line import martlet, run_martlet
 from harness import BINARY, free_port, until
 from tls_fixtures import certificates  # noqa: F401
 
@@ -28,10 +29,6 @@ def send(port, path, headers=None, body=None, method=None, tls=None):
         return response.status, response.headers, response.read().decode()
     finally:
         connection.close()
-
-
-def martlet(*args):
-    return subprocess.run([str(BINARY), *map(str, args)], capture_output=True, text=True, timeout=120)
 
 
 @pytest.fixture
@@ -127,22 +124,21 @@ def test_certificates_are_reloaded(node, certificates, tmp_path):  # noqa: F811
     node.process.send_signal(signal.SIGHUP)
     until(lambda: served(node.admin) == served(node.management) == certificate, 60)
     keystore, certificate = issue("third")
-    result = martlet("cluster", "set", "--node", 1, f"listener.name.https.ssl.keystore.location={keystore}", "-b", node.address)
-    assert result.returncode == 0, result.stderr
+    martlet(node, "cluster", "set", "--node", 1, f"listener.name.https.ssl.keystore.location={keystore}")
     until(lambda: served(node.admin) == certificate, 60)
 
 
 def test_health_commands_and_doctor(make_node, certificates, tmp_path):  # noqa: F811
     node = make_node("https", f"ssl.keystore.location={certificates}/broker.pem", "ssl.client.auth=required")
     url = f"https://127.0.0.1:{node.admin}"
-    assert martlet("cluster", "health", "--node", "--admin", url).stdout == "ready\n"
-    wrong = martlet("cluster", "health", "--node", "--admin", f"https://127.0.0.1:{free_port()}")
+    assert run_martlet("cluster", "health", "--node", "--admin", url, check=False).stdout == "ready\n"
+    wrong = run_martlet("cluster", "health", "--node", "--admin", f"https://127.0.0.1:{free_port()}", check=False)
     assert wrong.returncode == 1 and "no response from https://" in wrong.stdout
     (tmp_path / "rabbitmq-diagnostics").symlink_to(BINARY)
     result = subprocess.run([tmp_path / "rabbitmq-diagnostics", "check_protocol_listener", "https"],
                             env={"MARTLET_ADMIN_LISTENER": url}, capture_output=True, text=True, timeout=120)
     assert result.returncode == 0, result
-    ports = json.loads(martlet("doctor", "--ports", "-o", "json", "-b", node.address).stdout)
+    ports = json.loads(martlet(node, "doctor", "--ports", "-o", "json", check=False).stdout)
     assert {port["service"] for port in ports if port["tls"]} == {"admin", "management"}
 
 
@@ -152,8 +148,8 @@ def test_health_commands_and_doctor(make_node, certificates, tmp_path):  # noqa:
     ("martlet.http.allowed.hosts=https://example.com", "without a scheme, port or path"),
     ("martlet.http.allowed.hosts=*", "without a scheme, port or path")])
 def test_invalid_settings_prevent_startup(tmp_path, setting, error):
-    result = martlet("broker", "--set", f"log.dirs={tmp_path}/data", "--set", "martlet.admin.listener=https://127.0.0.1:0",
-                     "--set", f"listeners=PLAINTEXT://127.0.0.1:{free_port()}", "--set", setting)
+    result = run_martlet("broker", "--set", f"log.dirs={tmp_path}/data", "--set", "martlet.admin.listener=https://127.0.0.1:0",
+                         "--set", f"listeners=PLAINTEXT://127.0.0.1:{free_port()}", "--set", setting, check=False)
     assert result.returncode == 1 and error in result.stderr, result.stderr
 
 

@@ -1,25 +1,23 @@
 """Broker metrics, as reported by `martlet cluster metrics`."""
 import socket
 import struct
-import subprocess
 import time
 
+from command_line import martlet
 from confluent_kafka import Producer
 from cost_fixtures import array, data, text
-from harness import BINARY, until
+from harness import until
 from metrics_fixtures import read_metrics
 
 
 def produce(broker, topic, count):
     lines = "".join(f"record {number}\n" for number in range(count))
-    subprocess.run([BINARY, "produce", topic, "-b", broker.address], input=lines, text=True, check=True,
-                   capture_output=True)
+    martlet(broker, "produce", topic, input=lines, timeout=None)
 
 
 def test_unsynced_bytes_and_their_age(broker):
-    subprocess.run([BINARY, "topic", "create", "cached", "-b", broker.address], check=True, capture_output=True)
-    subprocess.run([BINARY, "topic", "create", "synced", "-c", "durability=fsync", "-b", broker.address], check=True,
-                   capture_output=True)
+    martlet(broker, "topic", "create", "cached", text=False, timeout=None)
+    martlet(broker, "topic", "create", "synced", "-c", "durability=fsync", text=False, timeout=None)
     before = read_metrics(broker)
     assert before["martlet_log_unsynced_bytes"] == 0
     assert before["martlet_log_unsynced_age_seconds"] == 0
@@ -36,7 +34,7 @@ def test_unsynced_bytes_and_their_age(broker):
 
 
 def test_requests_are_counted_by_api(broker):
-    subprocess.run([BINARY, "topic", "create", "t", "-b", broker.address], check=True, capture_output=True)
+    martlet(broker, "topic", "create", "t", text=False, timeout=None)
     before = read_metrics(broker)
     produce(broker, "t", 3)
     after = read_metrics(broker)
@@ -47,7 +45,7 @@ def test_requests_are_counted_by_api(broker):
 
 def test_errors_are_counted_for_each_api(broker):
     def run(*args):
-        return subprocess.run([BINARY, *args, "-b", broker.address], capture_output=True, text=True)
+        return martlet(broker, *args, check=False, timeout=None)
 
     run("topic", "create", "t").check_returncode()
     for _ in range(2):
@@ -59,9 +57,9 @@ def test_errors_are_counted_for_each_api(broker):
 
 
 def test_response_send_time_is_measured_as_a_request_phase(broker):
-    subprocess.run([BINARY, "topic", "create", "t", "-b", broker.address], check=True, capture_output=True)
+    martlet(broker, "topic", "create", "t", text=False, timeout=None)
     line = "x" * 1_000_000 + "\n"
-    subprocess.run([BINARY, "produce", "t", "-b", broker.address], input=line * 24, text=True, check=True, capture_output=True)
+    martlet(broker, "produce", "t", input=line * 24, timeout=None)
     phase = "martlet_request_phase_seconds_{}{{kind=\"fetch\",phase=\"send\"}}"
     with socket.socket() as client:
         client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
@@ -88,13 +86,12 @@ def test_response_send_time_is_measured_as_a_request_phase(broker):
 
 def test_time_lag_is_the_age_of_the_first_unread_record(broker):
     """This holds even if the same batch contains newer records, as is common with imported data."""
-    subprocess.run([BINARY, "topic", "create", "imports", "-b", broker.address], check=True, capture_output=True)
+    martlet(broker, "topic", "create", "imports", text=False, timeout=None)
     producer = Producer({"bootstrap.servers": broker.address, "linger.ms": 1000})
     now = int(time.time() * 1000)
     for hours in (5, 3, 1):
         producer.produce("imports", b"x", timestamp=now - hours * 3_600_000)
     producer.flush(30)
-    subprocess.run([BINARY, "group", "reset", "readers", "imports", "--to", "1", "--execute", "-b", broker.address], check=True,
-                   capture_output=True)
+    martlet(broker, "group", "reset", "readers", "imports", "--to", "1", "--execute", text=False, timeout=None)
     age = read_metrics(broker)['martlet_group_lag_seconds{group="readers",topic="imports"}']
     assert 3 * 3600 <= age < 3 * 3600 + 600

@@ -3,9 +3,10 @@ import json
 import re
 import sys
 
+from command_line import martlet
 from harness import free_port, until
 from manual import TUTORIAL, tagged_blocks
-from share_groups import SETTINGS, martlet
+from share_groups import SETTINGS
 from tour_fixtures import run_script
 
 

@@ -9,7 +9,8 @@ import shlex
 import subprocess
 
 import pytest
-from harness import BINARY, free_port, until
+from command_line import run_martlet
+from harness import free_port, until
 from manual import PAGES, TUTORIAL, code_blocks
 from tour_fixtures import run, run_script, trial_cluster
 
@@ -28,7 +29,7 @@ def test_examples_use_existing_commands_and_options(page):
     for script in code_blocks(page, "sh.*"):
         subprocess.run(["bash", "-n"], input=script, text=True, check=True)
         for arguments in invocations(script):
-            result = subprocess.run([BINARY, *arguments, "--help"], capture_output=True, text=True, timeout=60)
+            result = run_martlet(*arguments, "--help", check=False, timeout=60)
             assert result.returncode == 0, f"{shlex.join(arguments)}: {result.stderr}"
 
 

@@ -6,13 +6,13 @@ import socket
 
 import pytest
 from amqp_fixtures import connect, count, declare, drain, make_amqp, method, publish  # noqa: F401
+from command_line import martlet
 from disk_faults import FaultyDisk
 from full_disk_fixtures import small_disk  # noqa: F401
 from harness import until
 from jms_fixtures import jms, make_jms  # noqa: F401
 from openwire_client import NULL, Closed, Refused, Type, int64, logged_in, nested
 from pika.exceptions import ChannelClosedByBroker
-from share_groups import martlet
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 

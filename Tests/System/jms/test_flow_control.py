@@ -4,10 +4,10 @@ import socket
 
 import pytest
 from amqp_fixtures import connect, declare, drain, make_amqp  # noqa: F401
+from command_line import martlet
 from harness import until
 from jms_fixtures import jms, make_jms  # noqa: F401
 from openwire_client import Client, Refused, logged_in, topic
-from share_groups import martlet
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 

@@ -6,6 +6,7 @@ covered here.
 import json
 
 import pytest
+from command_line import martlet
 from confluent_kafka import ElectionType, IsolationLevel, KafkaException, TopicCollection, TopicPartition
 from confluent_kafka.admin import (
     AclBinding,
@@ -28,7 +29,7 @@ from kafka.admin import ConfigResourceType, KafkaAdminClient
 from kafka.admin import NewPartitions as MorePartitions
 from kafka.admin import NewTopic as KafkaTopic
 from kafka.protocol.admin.topics import ElectionType as KafkaElection
-from operations_fixtures import healthy, martlet, node_of
+from operations_fixtures import healthy, node_of
 from quorum_fixtures import cluster, live, make_node, nodes  # noqa: F401
 from replication_fixtures import addresses, consume, described, in_sync, make, produce, three_nodes  # noqa: F401
 
@@ -125,7 +126,8 @@ def test_confluent_elects_leaders_and_lists_and_deletes_records(three_nodes, con
         eventually(lambda: one(confluent.list_offsets(
             {TopicPartition("led", 0): spec}, isolation_level=IsolationLevel.READ_UNCOMMITTED)).offset, offset)
     for policy, count in (("nearest", 60), ("latest", 0)):
-        lines = martlet(three_nodes, "consume", "led", "-p", "0", "--offset", "0", "-e", "--out-of-range", policy).splitlines()
+        lines = martlet(three_nodes, "consume", "led", "-p", "0", "--offset", "0", "-e",
+                        "--out-of-range", policy).stdout.splitlines()
         assert len(lines) == count
 
 
@@ -162,7 +164,7 @@ def test_kafka_python_describes_the_cluster_quorum_and_log_directories(three_nod
     (topic,) = python.describe_metadata_quorum()["topics"]
     (partition,) = topic["partitions"]
     assert sorted(voter["replica_id"] for voter in partition["current_voters"]) == [1, 2, 3]
-    leader = json.loads(martlet(three_nodes, "cluster", "quorum", "-o", "json"))["leader"]
+    leader = json.loads(martlet(three_nodes, "cluster", "quorum", "-o", "json").stdout)["leader"]
     eventually(lambda: python.describe_metadata_quorum()["topics"][0]["partitions"][0]["leader_id"], leader)
     assert len(python.describe_log_dirs()) == 3
 

@@ -1,8 +1,12 @@
 """A real text file is produced and consumed with the `martlet` CLI, and must round-trip byte for byte."""
+import functools
 import pathlib
 import subprocess
 
-from harness import BINARY, FULL, ROOT
+import command_line
+from harness import FULL, ROOT
+
+martlet = functools.partial(command_line.martlet, capture_output=False, text=False, timeout=300)
 
 SIZE = (100 << 20) if FULL else (20 << 20)
 
@@ -18,10 +22,6 @@ def write_sample_text(target: pathlib.Path):
                 out.write(content if content.endswith(b"\n") else content + b"\n")
                 if out.tell() >= SIZE:
                     break
-
-
-def martlet(broker, *arguments, **options):
-    return subprocess.run([str(BINARY), *arguments, "-b", broker.address], check=True, timeout=300, **options)
 
 
 def test_text_file_round_trips_byte_for_byte(broker, tmp_path):

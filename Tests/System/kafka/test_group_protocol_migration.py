@@ -3,14 +3,13 @@
 Every record is delivered, no partition has two owners, and the group type follows its members' protocols.
 """
 import json
-import subprocess
 import threading
 
 import confluent_kafka
 import confluent_kafka.admin
 import pytest
+from command_line import martlet
 from groups_fixtures import NEW_PROTOCOL, PARTITIONS, TIMEOUT_SECONDS, SETTINGS, Member, GroupState, produce
-from harness import BINARY
 
 FAST = ["group.consumer.assignment.interval.ms=0"]
 
@@ -25,8 +24,7 @@ def mixed_broker(make_broker):
 
 def group_type(broker):
     """Returns the group type reported by ListGroups."""
-    result = subprocess.run([BINARY, "group", "list", "-o", "json", "-b", broker.address], capture_output=True, check=True,
-                          timeout=30)
+    result = martlet(broker, "group", "list", "-o", "json", text=False, timeout=30)
     return {row["group"]: row["type"] for row in json.loads(result.stdout)}.get("g")
 
 
@@ -133,8 +131,7 @@ def test_rolling_migration_to_the_consumer_protocol_and_back(mixed_broker, strat
     assert group_type(broker) == "classic"
     for member in last:
         group.remove_member(member)
-    events = json.loads(subprocess.run(
-        [BINARY, "group", "explain", "g", "-o", "json", "-b", broker.address], capture_output=True, check=True).stdout)
+    events = json.loads(martlet(broker, "group", "explain", "g", "-o", "json", text=False, timeout=None).stdout)
     assert [event["reason"] for event in events["events"] if event["event"] == "migrated"] == [
         "from the classic protocol to the consumer protocol", "from the consumer protocol to the classic protocol"]
 

@@ -2,21 +2,20 @@
 import errno
 import socket
 import struct
-import subprocess
 import time
 
+from command_line import martlet
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 from disk_faults import FaultyDisk
-from harness import BINARY, until
+from harness import until
 
 
 def test_per_broker_setting_cannot_be_set_cluster_wide(make_broker):
     broker = make_broker()
 
     def change(setting):
-        return subprocess.run(
-            [str(BINARY), "cluster", "set", setting, "-b", broker.address], capture_output=True, text=True, timeout=30)
+        return martlet(broker, "cluster", "set", setting, check=False, timeout=30)
 
     refused = change("cordoned.log.dirs=*")
     assert refused.returncode != 0 and "broker id must be specified" in refused.stderr

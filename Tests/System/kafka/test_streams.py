@@ -3,12 +3,14 @@
 Covers internal topics, ACLs, operator output, a Kafka log directory, and word counts across crashes.
 """
 import collections
+import functools
 import json
 import random
 import subprocess
 import sys
 import threading
 
+import command_line
 import pytest
 import recorded
 from access_fixtures import PASSWORDS, auth_broker  # noqa: F401
@@ -16,20 +18,15 @@ from access_fixtures import run as run_as
 from admin_listener import SETTING, admin_port, send_request
 from chaos_cluster import Cluster
 from confluent_kafka import Consumer, Producer, TopicPartition
-from harness import BINARY, FULL, SUPPORT, until
+from harness import FULL, SUPPORT, until
 from streams_member import StreamsMember, subtopology, word_count
+
+martlet = functools.partial(command_line.martlet, stdin=subprocess.DEVNULL)
 
 QUICK = ["group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0"]
 # One-hour sessions keep members from expiring in a slow test.
 LONG_SESSIONS = [f"group.streams.{key}.ms=3600000" for key in ("session.timeout", "max.session.timeout")]
 ALL_TASKS = {(name, partition) for name in "01" for partition in range(3)}
-
-
-def martlet(address, *args, code=0):
-    result = subprocess.run(
-        [str(BINARY), *args, "-b", address], capture_output=True, text=True, timeout=120, stdin=subprocess.DEVNULL)
-    assert result.returncode == code, result
-    return result
 
 
 def heartbeat_until(members, condition):

@@ -15,6 +15,7 @@ import aiokafka
 import confluent_kafka
 import kafka
 import pytest
+from command_line import martlet
 from harness import BINARY, FULL, SUPPORT, until
 from kafka.admin import KafkaAdminClient, NewTopic
 from kafka.record.default_records import DefaultRecordBatchBuilder
@@ -24,11 +25,6 @@ from transactional_clients import CLIENTS
 
 ERRORS = (confluent_kafka.KafkaException, kafka.errors.KafkaError, aiokafka.errors.KafkaError)
 COPIER = SUPPORT / "transactional_copier.py"
-
-
-def martlet(broker, *args):
-    return subprocess.run(
-        [BINARY, *args, "-b", broker.address], check=True, capture_output=True, text=True, timeout=60).stdout
 
 
 def create(broker, *topics, partitions=3):
@@ -62,7 +58,8 @@ def read(broker, topic, isolation="read_committed", count=None):
 
 def wait_for_markers(broker, name, state="CompleteCommit"):
     """Waits for the transaction markers, which reach the partitions after the producer gets its response."""
-    until(lambda: state in martlet(broker, "transaction", "describe", name), description=f"{name} is not in {state}")
+    until(lambda: state in martlet(broker, "transaction", "describe", name, timeout=60).stdout,
+          description=f"{name} is not in {state}")
 
 
 def producer(broker, name, **settings):
@@ -175,11 +172,12 @@ def test_open_transaction_is_described_and_aborted_manually(broker):
     late.begin_transaction()
     late.produce("out", "x", partition=0)
     late.flush(60)
-    described = martlet(broker, "transaction", "describe", "gone")
+    described = martlet(broker, "transaction", "describe", "gone", timeout=60).stdout
     assert "Ongoing" in described and "out-0" in described
-    assert "gone" in martlet(broker, "transaction", "list", "--state", "ongoing")
-    assert "out-0" not in martlet(broker, "transaction", "find-hanging", "--older-than", "0s"), "its coordinator knows of it"
-    martlet(broker, "transaction", "abort", "gone")
+    assert "gone" in martlet(broker, "transaction", "list", "--state", "ongoing", timeout=60).stdout
+    hanging = martlet(broker, "transaction", "find-hanging", "--older-than", "0s", timeout=60).stdout
+    assert "out-0" not in hanging, "its coordinator knows of it"
+    martlet(broker, "transaction", "abort", "gone", timeout=60)
     wait_for_markers(broker, "gone", "CompleteAbort")
     with pytest.raises(confluent_kafka.KafkaException):
         late.commit_transaction(10)
@@ -207,11 +205,11 @@ def test_hanging_transaction_is_reported_found_and_aborted(make_broker):
     plain.flush(60)
     assert read(broker, "out") == []
     assert read_metrics(broker)["martlet_late_transactions"] == 1
-    health = subprocess.run([BINARY, "cluster", "health", "-b", broker.address], capture_output=True, text=True)
+    health = martlet(broker, "cluster", "health", check=False, timeout=None)
     assert "1 partition with a hanging transaction" in health.stdout + health.stderr
-    found = json.loads(martlet(broker, "transaction", "find-hanging", "-o", "json"))
+    found = json.loads(martlet(broker, "transaction", "find-hanging", "-o", "json", timeout=60).stdout)
     assert [(entry["partition"], entry["producerId"], entry["startOffset"]) for entry in found] == [("out-0", 4711, 0)]
-    martlet(broker, "transaction", "abort", "--partition", "out:0", "--start", "0")
+    martlet(broker, "transaction", "abort", "--partition", "out:0", "--start", "0", timeout=60)
     assert read(broker, "out") == ["behind"]
 
 
@@ -221,9 +219,8 @@ def test_transactional_produce_writes_a_file_atomically(broker, tmp_path):
     lines.write_text("0:a\n0:b\n7:c\n")
     # The third record is for a partition that does not exist.
     lines.write_text('{"value":"a"}\n{"value":"b"}\n{"value":"c","partition":7}\n')
-    result = subprocess.run(
-        [BINARY, "produce", "out", "--lines", lines, "--input", "json", "--transactional-id", "i", "-b", broker.address],
-        capture_output=True, text=True)
+    result = martlet(broker, "produce", "out", "--lines", lines, "--input", "json", "--transactional-id", "i", check=False,
+                     timeout=None)
     assert result.returncode == 1 and "no partition 7" in result.stderr and "0 records stored" in result.stderr
     assert read(broker, "out") == []
     lines.write_text('{"value":"a"}\n{"value":"b"}\n')
@@ -232,7 +229,7 @@ def test_transactional_produce_writes_a_file_atomically(broker, tmp_path):
          "-X", "transaction.timeout.ms=120000"], check=True)
     wait_for_markers(broker, "i")
     assert read(broker, "out") == ["a", "b"]
-    assert json.loads(martlet(broker, "transaction", "describe", "i", "-o", "json"))[0]["timeoutMs"] == 120_000
+    assert json.loads(martlet(broker, "transaction", "describe", "i", "-o", "json", timeout=60).stdout)[0]["timeoutMs"] == 120_000
 
 
 @pytest.mark.release

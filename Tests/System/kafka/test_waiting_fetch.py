@@ -1,11 +1,11 @@
 """A waiting fetch checks only the partition that woke it, and its response is still current for all the others."""
 import struct
-import subprocess
 
 import pytest
+from command_line import martlet
 from confluent_kafka import Producer
 from cost_fixtures import Peer, array, batch, data, text
-from harness import BINARY, until
+from harness import until
 from metrics_fixtures import read_metrics
 
 PARTITIONS = 20
@@ -23,7 +23,7 @@ class Fetcher:
         self.command("topic", "create", "t", "--partitions", str(PARTITIONS))
 
     def command(self, *arguments):
-        subprocess.run([BINARY, *arguments, "-b", self.broker.address], check=True, capture_output=True)
+        martlet(self.broker, *arguments, text=False, timeout=None)
 
     def checks(self):
         return read_metrics(self.broker)["martlet_fetch_partition_checks_total"]

@@ -4,7 +4,8 @@ import subprocess
 
 import pytest
 import yaml
-from harness import BINARY, ROOT
+from command_line import run_martlet
+from harness import ROOT
 from helm_chart import ALL_FEATURES, CHART, IMAGE, by_name, helm, helm_environment, needs_helm, render, settings_name
 from manual import code_blocks
 
@@ -28,7 +29,7 @@ def test_chart_passes_lint_and_matches_the_schemas_of_the_oldest_supported_kuber
 
 
 def test_packaged_chart_names_the_image_of_this_version(tmp_path):
-    version = subprocess.run([BINARY, "--version"], capture_output=True, text=True, check=True).stdout.split()[1]
+    version = run_martlet("--version", timeout=None).stdout.split()[1]
     subprocess.run([ROOT / "Tools/Package/package-chart", IMAGE, tmp_path], env=helm_environment(), check=True)
     objects = by_name(helm("template", "mq", tmp_path / f"martlet-{version}.tgz", "--set=metrics.rules=true"))
     assert objects["StatefulSet/mq"]["spec"]["template"]["spec"]["containers"][0]["image"] == f"{IMAGE}:{version}"

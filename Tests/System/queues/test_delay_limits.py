@@ -6,12 +6,13 @@ import pika
 import pytest
 from admin_listener import SETTING, admin_port, send_request
 from amqp_fixtures import connect, count, declare, drain, make_amqp  # noqa: F401
+from command_line import martlet
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 from delays_fixtures import waiting
 from harness import until
 from queues_fixtures import counts
-from share_groups import SETTINGS, martlet
+from share_groups import SETTINGS
 
 # ruff: noqa: F811
 

@@ -12,6 +12,7 @@ import pytest
 from admin_listener import SETTING, admin_port, send_request
 from amqp_cluster_fixtures import AmqpCluster
 from amqp_fixtures import amqp, channel, connect, declare, drain, make_amqp  # noqa: F401
+from command_line import martlet
 from confluent_kafka import KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 from console_fixtures import post
@@ -21,7 +22,7 @@ from harness import until
 from mirror_fixtures import offset_range
 from pika.exceptions import ChannelClosedByBroker
 from queues_fixtures import counts, kcat, lines, take
-from share_groups import SETTINGS, martlet, share_consumer
+from share_groups import SETTINGS, share_consumer
 
 # ruff: noqa: F811
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")

@@ -5,10 +5,10 @@ import json
 import pytest
 from amqp_cluster_fixtures import AmqpCluster, stop
 from amqp_fixtures import amqp, channel, consume, drain, make_amqp, publish, pump  # noqa: F401
+from command_line import martlet
 from confluent_kafka import Producer
 from delays_fixtures import waiting
 from harness import until
-from share_groups import martlet
 
 # ruff: noqa: F811
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")

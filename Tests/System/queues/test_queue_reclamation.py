@@ -6,10 +6,11 @@ import kafka
 import pytest
 from amqp_cluster_fixtures import AmqpCluster
 from amqp_fixtures import connect, drain, make_amqp  # noqa: F401
+from command_line import martlet
 from confluent_kafka import Producer
 from harness import BINARY, until
 from queues_fixtures import counts, kcat, take
-from share_groups import NO_TIMEOUTS, SETTINGS, martlet, share_consumer
+from share_groups import NO_TIMEOUTS, SETTINGS, share_consumer
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 

@@ -6,10 +6,11 @@ import subprocess
 import sys
 
 import pytest
+from command_line import martlet
 from confluent_kafka import Producer
 from harness import ROOT, until
 from queues_fixtures import WorkerProcess, counts, kcat, dead_letters, lines, take
-from share_groups import SETTINGS, martlet, produce, share_consumer
+from share_groups import SETTINGS, produce, share_consumer
 
 
 @pytest.fixture

@@ -2,9 +2,10 @@
 import subprocess
 
 from chaos_cluster import Cluster
+from command_line import martlet
 from harness import until
 from queues_fixtures import WorkerProcess, counts, kcat, dead_letters, lines, take
-from share_groups import SETTINGS, martlet, share_consumer
+from share_groups import SETTINGS, share_consumer
 from shares_cluster_fixtures import leader
 
 

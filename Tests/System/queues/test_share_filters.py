@@ -4,10 +4,11 @@ import time
 
 import pytest
 from chaos_cluster import Cluster
+from command_line import martlet
 from confluent_kafka import AcknowledgeType, Producer
 from harness import until
 from metrics_fixtures import read_metrics
-from share_groups import NO_TIMEOUTS, SETTINGS, martlet, share_consumer
+from share_groups import NO_TIMEOUTS, SETTINGS, share_consumer
 from shares_cluster_fixtures import leader
 
 

@@ -8,9 +8,10 @@ import threading
 import time
 
 import pytest
+from command_line import martlet
 from confluent_kafka import AcknowledgeType
 from harness import SUPPORT, until
-from share_groups import NO_TIMEOUTS, SETTINGS, martlet, produce, share_consumer
+from share_groups import NO_TIMEOUTS, SETTINGS, produce, share_consumer
 
 
 @pytest.fixture

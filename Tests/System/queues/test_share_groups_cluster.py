@@ -5,17 +5,12 @@ import threading
 
 import pytest
 from chaos_cluster import Cluster
+from command_line import martlet
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from harness import BINARY, SUPPORT, until
 from share_groups import NO_TIMEOUTS, SETTINGS
 from shares_cluster_fixtures import leader
-
-
-def martlet(cluster, *args, check=True):
-    result = subprocess.run([str(BINARY), *args, "-b", cluster.servers], capture_output=True, text=True, timeout=120)
-    assert result.returncode == 0 or not check, result.stdout + result.stderr
-    return result
 
 
 @pytest.fixture
@@ -28,7 +23,7 @@ def cluster(tmp_path, request):
     created.start()
     created.make("first", 1)
     # The first worker in the cluster triggers creation of the share state topic.
-    martlet(created, "work", "first", "-g", "first", "--idle", "1s")
+    martlet(created.servers, "work", "first", "-g", "first", "--idle", "1s")
     states = leader(created, "__share_group_state").number
     others = [node.number for node in created.nodes if node.number != states]
     admin = AdminClient({"bootstrap.servers": created.servers})
@@ -58,7 +53,7 @@ class Worker:
 
 
 def lag(cluster):
-    found = martlet(cluster, "group", "describe", "workers", "--sample", "0", "--no-headers", check=False).stdout.split()
+    found = martlet(cluster.servers, "group", "describe", "workers", "--sample", "0", "--no-headers", check=False).stdout.split()
     return found[5] if len(found) > 5 else None
 
 
@@ -81,7 +76,7 @@ def test_no_record_is_lost_when_a_broker_dies_under_load(cluster, topic):
 
 @pytest.mark.parametrize("cluster", [NO_TIMEOUTS], indirect=True)
 def test_acquired_records_are_redelivered_without_a_timeout_after_a_broker_dies(cluster):
-    martlet(cluster, "group", "set", "workers", "share.auto.offset.reset=earliest")
+    martlet(cluster.servers, "group", "set", "workers", "share.auto.offset.reset=earliest")
     producer = Producer({"bootstrap.servers": cluster.servers, "acks": "all"})
     for number in range(10):
         producer.produce("jobs", str(number))
@@ -91,7 +86,7 @@ def test_acquired_records_are_redelivered_without_a_timeout_after_a_broker_dies(
                               stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
     assert len(holder.stdout.readline().split()) == 10
     worker = Worker(cluster)
-    until(lambda: len(martlet(cluster, "group", "members", "workers", "--no-headers").stdout.splitlines()) == 2)
+    until(lambda: len(martlet(cluster.servers, "group", "members", "workers", "--no-headers").stdout.splitlines()) == 2)
     leader(cluster, "jobs").kill()
     until(lambda: lag(cluster) == "0")
     holder.kill()

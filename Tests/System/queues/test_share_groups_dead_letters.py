@@ -4,10 +4,10 @@ import json
 import subprocess
 
 import pytest
+from command_line import martlet
 from confluent_kafka import Producer
 from harness import BINARY, until
 from metrics_fixtures import read_metrics
-from share_groups import martlet
 
 
 @pytest.fixture

@@ -2,8 +2,9 @@
 import subprocess
 
 import pytest
+from command_line import martlet
 from harness import BINARY, until
-from share_groups import SETTINGS, martlet, produce
+from share_groups import SETTINGS, produce
 
 
 @pytest.fixture

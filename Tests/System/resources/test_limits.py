@@ -3,10 +3,10 @@ import contextlib
 import pathlib
 import resource
 import socket
-import subprocess
 import time
 import types
 
+from command_line import martlet
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
 from harness import BINARY, Broker, free_port, until
@@ -65,8 +65,7 @@ def test_host_name_override_applies_and_rejections_are_reported(make_broker):
     expect_served(broker, "127.0.0.1", 8, 6)
     lines = [line for line in broker.log.read_text().splitlines() if "closed a new connection" in line]
     assert len(lines) == 1 and "that exceeded max.connections.per.ip address=127.0.0.1 listener=PLAINTEXT" in lines[0], lines
-    result = subprocess.run(
-        [str(BINARY), "cluster", "metrics", "-b", broker.address], capture_output=True, text=True, check=True, timeout=60)
+    result = martlet(broker, "cluster", "metrics", timeout=60)
     found = [line for line in result.stdout.splitlines() if "martlet_connections_refused_total" in line and "per.ip" in line]
     assert len(found) == 1 and float(found[0].split()[-1]) >= 2, result.stdout
 
@@ -102,7 +101,7 @@ def test_broker_raises_its_open_file_limit_to_the_hard_limit(make_broker):
 
 
 def run(broker, *args, lines=""):
-    return subprocess.run([BINARY, *args, "-b", broker.address], input=lines, capture_output=True, text=True, timeout=60)
+    return martlet(broker, *args, check=False, input=lines, timeout=60)
 
 
 def test_partitions_beyond_the_open_file_limit_are_rejected_and_others_are_served(make_broker):

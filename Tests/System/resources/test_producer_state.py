@@ -1,11 +1,11 @@
 """Producer state stays within its share of the memory budget."""
 import struct
-import subprocess
 import time
 
+from command_line import martlet
 from cost_fixtures import Peer, array, data, text
 from crc32c import crc32c
-from harness import BINARY, until
+from harness import until
 from metrics_fixtures import read_metrics
 
 SHARE = 64 << 10
@@ -24,10 +24,6 @@ def produce(peer, producer):
     return {offset for _, _, offset, _ in results}
 
 
-def martlet(broker, *arguments):
-    return subprocess.run([BINARY, *arguments, "-b", broker.address], capture_output=True, text=True).stdout
-
-
 def metric(broker, *words):
     value, = [value for name, value in read_metrics(broker).items() if all(word in name for word in words)]
     return value
@@ -35,14 +31,15 @@ def metric(broker, *words):
 
 def test_short_lived_producers_are_evicted_while_running_and_at_startup(make_broker):
     broker = make_broker(f"martlet.memory.budget.bytes={8 * SHARE}")
-    martlet(broker, "topic", "create", "t", "--partitions", str(PARTITIONS))
+    martlet(broker, "topic", "create", "t", "--partitions", str(PARTITIONS), check=False, timeout=None)
     peer = Peer(broker.port)
     for producer in range(300):
         assert produce(peer, producer) == {producer}
     until(lambda: metric(broker, "memory_reserved_bytes", "producers") <= SHARE)
     until(lambda: metric(broker, "producers_evicted_total") > 2000)
     until(lambda: "evicted the longest-idle producers" in broker.log.read_text())
-    assert "evicted the state of recently active producers" in martlet(broker, "cluster", "health")
+    assert "evicted the state of recently active producers" in martlet(
+        broker, "cluster", "health", check=False, timeout=None).stdout
     assert produce(peer, 299) == {299}, "a recent producer's retry is recognized"
     broker.kill()
     broker.start()

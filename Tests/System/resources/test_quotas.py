@@ -8,6 +8,7 @@ import time
 
 import kafka
 import pytest
+from command_line import martlet
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from harness import BINARY, until
@@ -24,9 +25,7 @@ LONG = ("quota.window.num=301",)
 
 
 def quota(address, *args, code=0):
-    result = subprocess.run([str(BINARY), "quota", *args, "-b", address], capture_output=True, text=True, timeout=60)
-    assert result.returncode == code, result
-    return result
+    return martlet(address, "quota", *args, code=code, timeout=60)
 
 
 class ThrottledProducer:
@@ -63,7 +62,7 @@ def test_producer_is_throttled_to_its_quota(make_broker):
     # The producer does not wait out the throttle time of its last request.
     assert 500_000 < max_allowed_bytes(100_000, started, 100_000)
     assert not ThrottledProducer(broker.address, "other").send(50)
-    metrics = subprocess.run([str(BINARY), "cluster", "metrics", "-b", broker.address], capture_output=True, text=True, timeout=60)
+    metrics = martlet(broker, "cluster", "metrics", check=False, timeout=60)
     counted, = re.findall(r'martlet_throttle_seconds_total\S*Produce\S*\s+(\S+)', metrics.stdout)
     assert float(counted) * 1000 == pytest.approx(sum(client.seconds) * 1000, abs=len(client.seconds))
 
@@ -193,8 +192,7 @@ def test_connections_above_the_ip_rate_quota_are_delayed_and_closed(make_broker)
                 pass
     assert 1 <= served < 10
     # The quota also applies to the command, which has to reconnect.
-    until(lambda: subprocess.run([str(BINARY), "quota", "remove", "--ip", "127.0.0.1", "-b", broker.address],
-                                 capture_output=True, timeout=60).returncode == 0)
+    until(lambda: martlet(broker, "quota", "remove", "--ip", "127.0.0.1", check=False, text=False, timeout=60).returncode == 0)
 
 
 def test_kafka_python_alters_and_describes_quotas(make_broker):

@@ -11,10 +11,11 @@ import subprocess
 import time
 
 import pytest
+from command_line import martlet
 from cost_fixtures import Peer, array, data, text
 from callgrind_broker import TIMEOUT, PerThreadCallgrindBroker
 from crc32c import crc32c
-from harness import BINARY, Broker, until
+from harness import Broker, until
 from share_groups import share_consumer
 from wide_requests import WideRequest, schemas, uvarint
 
@@ -45,7 +46,7 @@ def callgrind_broker(directory, *commands, settings=()):
     """Yields a broker under Valgrind. The setup commands first run against a normal broker, because Valgrind is slow."""
     quick = Broker(directory).start()
     for command in commands:
-        subprocess.run([BINARY, *command, "-b", quick.address], check=True, capture_output=True, input=b"1\n")
+        martlet(quick, *command, input=b"1\n", text=False, timeout=None)
     quick.stop()
     quick.log.unlink()
     broker = PerThreadCallgrindBroker(directory, "auto.create.topics.enable=false", *settings)
@@ -210,7 +211,7 @@ def test_codec_contexts_do_not_retain_large_windows(broker):
     def compress(content):
         return subprocess.run(["zstd", "--long=27"], input=content, capture_output=True, check=True).stdout
 
-    subprocess.run([BINARY, "topic", "create", "zeros", "-p", "1", "-b", broker.address], check=True, capture_output=True)
+    martlet(broker, "topic", "create", "zeros", "-p", "1", text=False, timeout=None)
     produce(Peer(broker.port), "zeros", compressed_batch(100 << 20, 4, compress))
     assert broker.resident_kib("VmHWM") > 100 << 10, "the window was not used"
     until(lambda: broker.resident_kib() < 60 << 10, 60, "the memory is not given back")
@@ -282,7 +283,7 @@ def join(kind, members):
 @pytest.mark.release
 def test_memory_for_concurrent_joins_is_linear_in_member_count(make_broker, kind, count):
     broker = make_broker("group.share.max.size=1000")
-    subprocess.run([BINARY, "topic", "create", "jobs", "-p", "100", "-b", broker.address], check=True, capture_output=True)
+    martlet(broker, "topic", "create", "jobs", "-p", "100", text=False, timeout=None)
     members = [(number, Peer(broker.port)) for number in range(count)]
     join(kind, members[:1])
     before = broker.resident_kib("VmHWM")

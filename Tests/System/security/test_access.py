@@ -7,6 +7,7 @@ import time
 import kafka.errors
 import pytest
 from access_fixtures import ACCESS, PASSWORDS, PLAIN, confluent_settings, auth_broker, run  # noqa: F401
+from command_line import random_uuid
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
 from confluent_kafka import admin as confluent
 from harness import BINARY, free_port, until
@@ -168,7 +169,7 @@ def test_regex_subscription_matches_only_topics_the_client_may_describe(auth_bro
 def test_controller_authorizes_forwarded_requests_as_the_client(tmp_path):
     ports = {node: (free_port(), free_port()) for node in (1, 2, 3)}
     voters = ",".join(f"{node}@127.0.0.1:{controller}" for node, (_, controller) in ports.items())
-    cluster = subprocess.run([str(BINARY), "storage", "random-uuid"], capture_output=True, text=True).stdout.strip()
+    cluster = random_uuid(check=False)
     processes = []
     try:
         for node, (clients, controller) in ports.items():

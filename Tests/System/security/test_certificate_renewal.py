@@ -9,6 +9,7 @@ import subprocess
 import pytest
 from admin_listener import SETTING, admin_port, send_request
 from certificates_fixtures import sign
+from command_line import martlet, run_martlet
 from confluent_kafka import Producer
 from console_fixtures import port as console_port
 from console_fixtures import post
@@ -69,12 +70,6 @@ def served(port, identity=None):
         return ssl.DER_cert_to_PEM_cert(secure.getpeercert(binary_form=True))
 
 
-def martlet(*args):
-    result = subprocess.run([str(BINARY), *map(str, args)], capture_output=True, text=True, timeout=120)
-    assert result.returncode == 0, result
-    return result.stdout
-
-
 def rejections(node):
     return re.findall(r'the previous ones remain in use listener=(\w+) reason="(.*)"', node.log.read_text())
 
@@ -96,7 +91,8 @@ def start(make_tls_broker):  # noqa: F811
 
 
 def warnings(broker):
-    return [each["kind"] for each in json.loads(martlet("cluster", "health", "-b", broker.address, "-o", "json"))["warnings"]]
+    health = run_martlet("cluster", "health", "-b", broker.address, "-o", "json")
+    return [each["kind"] for each in json.loads(health.stdout)["warnings"]]
 
 
 def test_every_listener_follows_a_symlink_swap(start, root, tmp_path):
@@ -170,7 +166,7 @@ def test_a_pkcs12_keystore_named_by_a_dynamic_setting_is_watched(start, root, tm
     (tmp_path / "static.pem").write_text("".join(root.issue("broker")))
     broker = start(tmp_path / "static.pem")
     first = export()
-    martlet("cluster", "set", "--node", 1, f"listener.name.ssl.ssl.keystore.location={tmp_path}/dynamic.p12", "-b", broker.address)
+    martlet(broker, "cluster", "set", "--node", 1, f"listener.name.ssl.ssl.keystore.location={tmp_path}/dynamic.p12")
     until(lambda: served(broker.tls_port) == first, 60)
     second = export()
     until(lambda: served(broker.tls_port) == second, 60)
@@ -239,7 +235,7 @@ def test_three_nodes_change_their_ca_under_load_without_a_failed_write(make_node
                 "ssl.key.location": str(authority.directory / "client.key")}
 
     def run(properties, *args):
-        return martlet(*args, *(flag for name, value in properties.items() for flag in ("-X", f"{name}={value}")))
+        return run_martlet(*args, *(flag for name, value in properties.items() for flag in ("-X", f"{name}={value}"))).stdout
 
     before = client(root)
     run(before, "cluster", "health", "--wait", "1m", "--brokers", 3)

@@ -4,12 +4,12 @@ import json
 import signal
 import socket
 import ssl
-import subprocess
 
 import pytest
 from admin_listener import SETTING, admin_port, send_request
 from certificates_fixtures import sign
-from harness import BINARY, until
+from command_line import martlet, run_martlet
+from harness import until
 from tls_fixtures import PASSWORD, certificates, make_tls_broker, openssl, starts  # noqa: F401
 
 
@@ -49,9 +49,7 @@ def test_invalid_mapping_rules_prevent_startup(starts, certificates, rules, reas
 
 
 def alter_config(broker, *settings, code=0):
-    result = subprocess.run(
-        [str(BINARY), "cluster", "set", "--node", "1", *settings, "-b", broker.address], capture_output=True, text=True)
-    assert result.returncode == code, result
+    result = martlet(broker, "cluster", "set", "--node", "1", *settings, code=code, timeout=None)
     assert PASSWORD not in result.stderr
     return result.stderr
 
@@ -90,13 +88,11 @@ def test_cli_rotates_the_certificate_of_a_running_listener(make_tls_broker, cert
             old.sendall(bytes.fromhex("0000000a" "0012" "0000" "00000007" "0000"))
             assert old.recv(8)[4:] == bytes.fromhex("00000007")
 
-    shown = subprocess.run(
-        [str(BINARY), "cluster", "settings", "listener.name", "--node", "1", "-b", broker.address, "-o", "json"],
-        capture_output=True, text=True).stdout
+    shown = run_martlet("cluster", "settings", "listener.name", "--node", "1", "-b", broker.address, "-o", "json", check=False,
+                        timeout=None).stdout
     assert {entry["name"]: entry["value"] for entry in json.loads(shown) if entry["name"].startswith("listener.name.")} == {
         f"{key}.location": str(new), f"{key}.password": None}
-    image = subprocess.run(
-        [str(BINARY), "cluster", "image", str(broker.directory), "-o", "json"], capture_output=True, text=True).stdout
+    image = run_martlet("cluster", "image", broker.directory, "-o", "json", check=False, timeout=None).stdout
     assert f'"{key}.password":"[hidden]"' in image and PASSWORD not in image
     # The dynamic setting survives a restart. If its file is missing at startup, the statically configured keystore is used.
     broker.stop()
@@ -113,9 +109,7 @@ def test_expiring_certificate_is_reported(make_tls_broker, certificates, tmp_pat
     broker = make_tls_broker(f"listener.name.ssl.ssl.keystore.location={own}", SETTING)
 
     def health():
-        result = subprocess.run(
-            [str(BINARY), "cluster", "health", "-b", broker.address, "-o", "json"], capture_output=True, text=True)
-        assert result.returncode == 0, result
+        result = run_martlet("cluster", "health", "-b", broker.address, "-o", "json", timeout=None)
         return json.loads(result.stdout)["warnings"]
 
     warning, = health()

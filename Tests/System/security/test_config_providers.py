@@ -1,13 +1,13 @@
 """Kafka's config providers: resolving references, their allowlists, and keeping the results secret."""
 import json
 import os
-import subprocess
 import urllib.request
 
 import pytest
 from admin_listener import SETTING, admin_port
+from command_line import martlet, run_martlet
 from confluent_kafka.admin import AdminClient, ConfigResource
-from harness import BINARY, until
+from harness import until
 from sasl_clients import Login, SaslBroker
 
 PACKAGE = "org.apache.kafka.common.config.provider"
@@ -31,12 +31,7 @@ def secrets(tmp_path):
 
 def check(*settings, flags=(), **variables):
     given = [flag for setting in (*PROVIDERS, *settings) for flag in ("--set", setting)]
-    return subprocess.run([str(BINARY), "config", "check", "--changed", *flags, *given], env=os.environ | variables,
-                          capture_output=True, text=True, timeout=60)
-
-
-def martlet(broker, *args):
-    return subprocess.run([str(BINARY), *args, "-b", broker.address], capture_output=True, text=True, timeout=120)
+    return run_martlet("config", "check", "--changed", *flags, *given, check=False, env=os.environ | variables, timeout=60)
 
 
 def test_passwords_come_from_all_three_providers(tmp_path, secrets):
@@ -63,7 +58,7 @@ def test_a_running_broker_hides_results_and_never_resolves_dynamic_values(make_b
         "num.partitions=${env:PARTITIONS}", "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users=User:ANONYMOUS", "default.replication.factor=${env:REPLICAS}",
         environment={"REPLICAS": "1", "AUDIT": audit, "RETENTION": "987654321", "PARTITIONS": "3"})
-    assert martlet(broker, "topic", "create", "orders").returncode == 0
+    martlet(broker, "topic", "create", "orders")
     admin = AdminClient({"bootstrap.servers": broker.address})
     assert len(admin.list_topics("orders", timeout=60).topics["orders"].partitions) == 3
 
@@ -78,18 +73,18 @@ def test_a_running_broker_hides_results_and_never_resolves_dynamic_values(make_b
     until(lambda: "cannot write the audit log file=[hidden]" in broker.log.read_text(), 60)
     assert "private-name" not in broker.log.read_text()
 
-    findings = {each["kind"]: each["text"] for each in json.loads(martlet(broker, "doctor", "-o", "json").stdout)}
+    findings = {each["kind"]: each["text"] for each in json.loads(martlet(broker, "doctor", "-o", "json", check=False).stdout)}
     assert findings["hidden-settings"].endswith("not checked: default.replication.factor")
 
     # An override is not secret, but the static value behind it still is.
-    assert martlet(broker, "topic", "set", "orders", "retention.ms=-1", "-y").returncode == 0
+    martlet(broker, "topic", "set", "orders", "retention.ms=-1", "-y")
     entry = until(lambda: (found := describe("topic", "orders")["retention.ms"]).value == "-1" and found, 60)
     assert entry.synonyms["log.retention.ms"].value is None
 
     key = "martlet.balance.excluded.topics"
-    assert martlet(broker, "cluster", "set", key + "=${env:AUDIT}").returncode == 0
+    martlet(broker, "cluster", "set", key + "=${env:AUDIT}")
     assert until(lambda: describe("broker", "1")[key].value, 60) == "${env:AUDIT}"
-    assert "only in a node's own configuration" in martlet(broker, "cluster", "set", "config.providers=env").stderr
+    assert "only in a node's own configuration" in martlet(broker, "cluster", "set", "config.providers=env", check=False).stderr
 
 
 def test_config_check_hides_results_but_shows_the_providers():

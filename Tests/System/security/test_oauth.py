@@ -3,6 +3,7 @@ import subprocess
 import time
 
 import pytest
+from command_line import run_martlet
 from confluent_kafka import Producer
 from harness import BINARY, free_port, until
 from issuer import Issuer
@@ -196,10 +197,8 @@ def test_unsigned_tokens_can_be_enabled_for_testing(make_oauth_broker, issuer):
 ])
 def test_insecure_oauth_settings_prevent_startup(tmp_path, settings, reason):
     args = [flag for setting in settings for flag in ("--set", setting)]
-    result = subprocess.run(
-        [str(BINARY), "broker", "--set", f"log.dirs={tmp_path}", "--set", "sasl.enabled.mechanisms=OAUTHBEARER", "--set",
-         f"listeners=SASL_PLAINTEXT://127.0.0.1:{free_port()}", *args],
-        capture_output=True, text=True, timeout=60)
+    result = run_martlet("broker", "--set", f"log.dirs={tmp_path}", "--set", "sasl.enabled.mechanisms=OAUTHBEARER",
+                         "--set", f"listeners=SASL_PLAINTEXT://127.0.0.1:{free_port()}", *args, check=False, timeout=60)
     assert result.returncode == 1 and reason in result.stderr.replace(": is missing", " is missing"), result.stderr
 
 

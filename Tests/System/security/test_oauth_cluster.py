@@ -4,6 +4,7 @@ import subprocess
 import threading
 
 import pytest
+from command_line import random_uuid, run_martlet
 from confluent_kafka import Producer
 from harness import BINARY, free_port, until
 from issuer import Issuer
@@ -21,13 +22,12 @@ class Cluster:
         self.address = ",".join(f"127.0.0.1:{port}" for port in self.ports.values())
         self.admin = Login("SCRAM-SHA-512", "admin", PASSWORD, trust=self.trust)
         self.processes = []
-        cluster = subprocess.run([str(BINARY), "storage", "random-uuid"], capture_output=True, text=True).stdout.strip()
+        cluster = random_uuid(check=False)
         for node in self.ports:
             file = directory / f"{node}.properties"
             file.write_text(self.settings(node, certificates))
-            subprocess.run(
-                [str(BINARY), "storage", "format", "-t", cluster, "-c", str(file), "--feature", "kraft.version=0",
-                 "--add-scram", f"SCRAM-SHA-512=[name=admin,password={PASSWORD}]"], check=True, capture_output=True)
+            run_martlet("storage", "format", "-t", cluster, "-c", file, "--feature", "kraft.version=0",
+                        "--add-scram", f"SCRAM-SHA-512=[name=admin,password={PASSWORD}]", text=False, timeout=None)
             self.processes.append(
                 subprocess.Popen([str(BINARY), "broker", str(file)], stderr=open(directory / f"{node}.log", "wb"))
             )
@@ -66,9 +66,7 @@ martlet.admin.listener=
 """
 
     def run(self, *args, **options):
-        result = subprocess.run(
-            [str(BINARY), *args, "-b", self.address, *flags(self.admin.properties())], capture_output=True, text=True, timeout=120,
-            **options)
+        result = run_martlet(*args, "-b", self.address, *flags(self.admin.properties()), check=False, **options)
         assert result.returncode == 0, (result, self.logs()[-3000:])
         return result.stdout
 
@@ -173,6 +171,6 @@ def test_password_rotation_while_a_client_is_producing(cluster):
     assert producer.flush(60) == 0 and not problems, problems[:3]
     values = cluster.run("consume", "t", "--offset", "start", "-e", "-f", "%s\\n").split()
     assert sorted(map(int, values)) == list(range(sent))
-    result = subprocess.run(
-        [str(BINARY), "topic", "list", "-b", cluster.address, "--timeout", "5s", *flags(login.properties())], capture_output=True)
+    result = run_martlet("topic", "list", "-b", cluster.address, "--timeout", "5s", *flags(login.properties()), check=False,
+                         text=False, timeout=None)
     assert result.returncode != 0 and b"authentication failed" in result.stderr

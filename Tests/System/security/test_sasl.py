@@ -6,6 +6,7 @@ import subprocess
 import time
 
 import pytest
+from command_line import random_uuid, run_martlet
 from harness import BINARY, free_port, until
 from sasl_clients import Login, aiokafka, confluent, kafka_python, kcat, martlet, round_trips
 from sasl_fixtures import AuthBroker
@@ -50,9 +51,7 @@ def test_invalid_or_missing_credentials_are_rejected(auth_broker):
     log = auth_broker.log.read_text()
     assert "authentication failed" in log and "al=ice" not in log and "right" not in log
     # Try a client that does not authenticate, and one that starts a large request before authenticating.
-    result = subprocess.run(
-        [str(BINARY), "topic", "list", "-b", auth_broker.sasl_address, "--timeout", "2s"], capture_output=True, timeout=60)
-    assert result.returncode == 5
+    result = run_martlet("topic", "list", "-b", auth_broker.sasl_address, "--timeout", "2s", code=5, text=False, timeout=60)
     host, port = auth_broker.sasl_address.split(":")
     with socket.create_connection((host, int(port))) as flood:
         flood.sendall((1 << 20).to_bytes(4, "big"))
@@ -93,10 +92,8 @@ def test_idle_unauthenticated_connection_is_closed(auth_broker):
 ])
 def test_invalid_sasl_settings_prevent_startup(tmp_path, settings, reason):
     args = [flag for setting in settings for flag in ("--set", setting)]
-    result = subprocess.run(
-        [str(BINARY), "broker", "--set", f"log.dirs={tmp_path}", "--set",
-         f"listeners=SASL_PLAINTEXT://127.0.0.1:{free_port()}", *args],
-        capture_output=True, text=True, timeout=60)
+    result = run_martlet("broker", "--set", f"log.dirs={tmp_path}", "--set", f"listeners=SASL_PLAINTEXT://127.0.0.1:{free_port()}",
+                         *args, check=False, timeout=60)
     assert result.returncode == 1 and reason in result.stderr, result.stderr
 
 
@@ -118,12 +115,11 @@ def test_sasl_settings_can_be_added_after_formatting_storage(tmp_path, mechanism
     file = tmp_path / "kafka.properties"
     file.write_text("\n".join(lines) + "\n")
     first = ["--add-scram", f"{mechanism}=[name=alice,password=alice-secret]"] if mechanism != "PLAIN" else []
-    result = subprocess.run(
-        [str(BINARY), "storage", "format", "--standalone", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", str(file), *first],
-        capture_output=True, text=True, timeout=60)
+    result = run_martlet("storage", "format", "--standalone", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", file, *first, check=False,
+                         timeout=60)
     assert result.returncode == 0 and "the node will not start yet: sasl.enabled.mechanisms" in result.stderr, result
     # The broker does not start without the mechanisms.
-    assert subprocess.run([str(BINARY), "broker", str(file)], capture_output=True, timeout=60).returncode == 1
+    run_martlet("broker", file, code=1, text=False, timeout=60)
     file.write_text("\n".join([
         *lines, f"sasl.enabled.mechanisms={mechanism}", f"sasl.mechanism.inter.broker.protocol={mechanism}",
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true"]))
@@ -151,7 +147,7 @@ def test_sasl_settings_can_be_added_after_formatting_storage(tmp_path, mechanism
 def test_cluster_nodes_authenticate_to_each_other(tmp_path, certificates):  # noqa: F811
     ports = {node: free_port() for node in (1, 2, 3)}
     voters = ",".join(f"{node}@127.0.0.1:{port + 1}" for node, port in ports.items())
-    cluster = subprocess.run([str(BINARY), "storage", "random-uuid"], capture_output=True, text=True).stdout.strip()
+    cluster = random_uuid(check=False)
     client = tmp_path / "client.properties"
     client.write_text(f"""\
 security.protocol=SASL_SSL
@@ -162,9 +158,7 @@ sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule require
 
     def martlet(*args, **options):
         addresses = ",".join(f"127.0.0.1:{port}" for port in ports.values())
-        return subprocess.run(
-            [str(BINARY), *args, "-b", addresses], capture_output=True, check=True, timeout=120,
-            env=os.environ | {"MARTLET_CONFIG": str(client)}, **options).stdout
+        return run_martlet(*args, "-b", addresses, env=os.environ | {"MARTLET_CONFIG": str(client)}, text=False, **options).stdout
 
     nodes = []
     try:
@@ -192,9 +186,8 @@ log.dirs={tmp_path}/data{node}
 default.replication.factor=3
 min.insync.replicas=2
 """)
-            subprocess.run(
-                [str(BINARY), "storage", "format", "-t", cluster, "-c", str(file), "--feature", "kraft.version=0",
-                 "--add-scram", "SCRAM-SHA-512=[name=admin,password=admin-secret]"], check=True, capture_output=True)
+            run_martlet("storage", "format", "-t", cluster, "-c", file, "--feature", "kraft.version=0",
+                        "--add-scram", "SCRAM-SHA-512=[name=admin,password=admin-secret]", text=False, timeout=None)
             nodes.append(subprocess.Popen([str(BINARY), "broker", str(file)], stderr=open(tmp_path / f"{node}.log", "wb")))
         martlet("cluster", "health", "--wait", "1m")
         martlet("topic", "create", "t", "--partitions", "3")

@@ -7,6 +7,7 @@ import threading
 
 import pytest
 from certificates_fixtures import sign
+from command_line import random_uuid
 from confluent_kafka import Consumer, KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from harness import BINARY, ROOT, free_port, until
@@ -38,7 +39,7 @@ class Cluster:
         self.processes = {}
         for node in NODES:
             sign(directory, certificates, f"node{node}", f"/CN=kafka-{node}", names=f"IP:127.0.0.{node}")
-        self.id = subprocess.run([str(BINARY), "storage", "random-uuid"], capture_output=True, text=True).stdout.strip()
+        self.id = random_uuid(check=False)
 
     def substitute(self, text):
         """Substitutes this cluster's addresses and file paths into text from the docs."""

@@ -11,6 +11,7 @@ import time
 
 import cost_fixtures as wire
 import pytest
+from command_line import random_uuid, run_martlet
 from confluent_kafka import Producer
 from harness import BINARY, SUPPORT, free_port, until
 from tls_fixtures import PASSWORD, certificates, make_tls_broker, openssl, starts  # noqa: F401
@@ -40,8 +41,8 @@ def test_client_without_a_required_certificate_is_rejected(make_tls_broker, cert
 
 def test_client_rejects_an_untrusted_server(make_tls_broker):
     broker = make_tls_broker()
-    unknown = subprocess.run(
-        [str(BINARY), "topic", "list", "-b", broker.secure, "-X", "security.protocol=SSL", "--timeout", "3s"], capture_output=True)
+    unknown = run_martlet("topic", "list", "-b", broker.secure, "-X", "security.protocol=SSL", "--timeout", "3s", check=False,
+                          text=False, timeout=None)
     assert unknown.returncode == 5 and b"the peer certificate was rejected" in unknown.stderr, unknown
     # Use another address of this machine, which the certificate does not list.
     broker.secure = broker.secure.replace("localhost", "127.0.0.2")
@@ -65,10 +66,8 @@ ssl.truststore.location={broker.trust}\r
 key.deserializer=org.apache.kafka.common.serialization.StringDeserializer\r
 """.encode("utf-16"))
     for args in (["--command-config", str(file)], []):
-        result = subprocess.run(
-            [str(BINARY), "topic", "list", "-b", broker.secure, *args], capture_output=True,
-            env=os.environ | {"MARTLET_CONFIG": "" if args else str(file)})
-        assert result.returncode == 0, result
+        run_martlet("topic", "list", "-b", broker.secure, *args, env=os.environ | {"MARTLET_CONFIG": "" if args else str(file)},
+                    text=False, timeout=None)
 
 
 def test_common_keystore_formats_are_accepted(starts, certificates, tmp_path):
@@ -103,7 +102,7 @@ def test_unusable_keystore_gives_a_helpful_error(starts, certificates, tmp_path)
 def test_cluster_nodes_communicate_over_tls(tmp_path, certificates):
     ports = {node: free_port() for node in (1, 2, 3)}
     voters = ",".join(f"{node}@127.0.0.1:{port + 1}" for node, port in ports.items())
-    cluster = subprocess.run([str(BINARY), "storage", "random-uuid"], capture_output=True, text=True).stdout.strip()
+    cluster = random_uuid(check=False)
     nodes = {}
     client = tmp_path / "client.properties"
     client.write_text(
@@ -111,9 +110,7 @@ def test_cluster_nodes_communicate_over_tls(tmp_path, certificates):
 
     def martlet(*args, **options):
         addresses = ",".join(f"127.0.0.1:{port}" for port in ports.values())
-        return subprocess.run(
-            [str(BINARY), *args, "-b", addresses, "--command-config", str(client)], capture_output=True, check=True, timeout=120,
-            **options).stdout
+        return run_martlet(*args, "-b", addresses, "--command-config", client, text=False, **options).stdout
 
     try:
         for node, port in ports.items():
@@ -313,7 +310,6 @@ def test_openssl_is_not_cleaned_up_at_exit_while_event_loops_use_it(make_tls_bro
     # libcurl may be the first to load OpenSSL.
     issuer = (f"token.endpoint.url=http://127.0.0.1:{free_port()}", "client.id=a", "client.secret=b")
     login = ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=OAUTHBEARER", *(f"sasl.oauthbearer.{each}" for each in issuer)]
-    result = subprocess.run(
-        [BINARY, "topic", "list", "-b", secured.address, "--timeout", "1s", *(flag for each in login for flag in ("-X", each))],
-        env=environment, capture_output=True, timeout=60)
+    result = run_martlet("topic", "list", "-b", secured.address, "--timeout", "1s",
+                         *(flag for each in login for flag in ("-X", each)), check=False, env=environment, text=False, timeout=60)
     assert b"cannot obtain an OAuth token" in result.stderr and b"libcrypto" not in result.stderr

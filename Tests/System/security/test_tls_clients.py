@@ -9,6 +9,7 @@ import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 from aiokafka.admin import AIOKafkaAdminClient
 from aiokafka.admin import NewTopic as AioTopic
+from command_line import random_uuid, run_martlet
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from harness import BINARY, free_port, until
@@ -26,7 +27,7 @@ class Nodes:
     def __init__(self, directory, certificates, count):  # noqa: F811
         ports = {name: [free_port() for _ in range(count)] for name in ("OPEN", "MUTUAL", "NODES", "CONTROLLER")}
         self.addresses = {name: ",".join(f"localhost:{port}" for port in found) for name, found in ports.items()}
-        cluster = subprocess.run([str(BINARY), "storage", "random-uuid"], capture_output=True, text=True).stdout.strip()
+        cluster = random_uuid(check=False)
         self.count = count
         self.processes = []
         for number in range(count):
@@ -58,9 +59,8 @@ martlet.admin.listener=
 def secured_nodes(request, tmp_path_factory, certificates):  # noqa: F811
     created = Nodes(tmp_path_factory.mktemp("nodes"), certificates, request.param)
     try:
-        subprocess.run(
-            [str(BINARY), "cluster", "health", "--wait", "1m", "-b", created.addresses["OPEN"], "-X", "security.protocol=SSL", "-X",
-             f"ssl.ca.location={certificates}/ca.pem"], check=True, capture_output=True, timeout=120)
+        run_martlet("cluster", "health", "--wait", "1m", "-b", created.addresses["OPEN"], "-X", "security.protocol=SSL",
+                    "-X", f"ssl.ca.location={certificates}/ca.pem", text=False)
         yield created
     finally:
         for process in created.processes:

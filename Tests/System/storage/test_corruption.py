@@ -3,9 +3,9 @@ import json
 import json
 
 import pytest
+from command_line import martlet, run_martlet
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-from damage_fixtures import martlet
 from harness import until
 
 TOPICS = 15
@@ -30,7 +30,7 @@ def values(address, topic):
 
 
 def leader(address, topic):
-    description = json.loads(martlet("topic", "describe", topic, "-o", "json", "-b", address).stdout)
+    description = json.loads(martlet(address, "topic", "describe", topic, "-o", "json", check=False, timeout=60).stdout)
     return description[0]["partitions"][0]["leader"]
 
 
@@ -62,25 +62,24 @@ def test_corrupt_log_is_reported_and_repaired(make_broker):
         flip_bit(broker.directory / f"{name}-0" / f"{0:020}.log", 100)
     broker.start()
     until(lambda: leader(broker.address, names[-1]) == -1)
-    health = martlet("cluster", "health", "-b", broker.address)
-    assert health.returncode == 11, health.stdout
+    martlet(broker, "cluster", "health", code=11, timeout=60)
     assert leader(broker.address, names[0]) == 1 and len(values(broker.address, names[0])) == 3
     description = broker.log.read_text()
     for name in names[1:]:
         (line,) = [line for line in description.splitlines() if "quarantined" in line and f"{name}-0" in line]
         assert "offset 0" in line and f"martlet log repair {broker.directory}" in line
     broker.stop()
-    plan = martlet("log", "repair", str(broker.directory), "--drop-damaged", "-y", "--dry-run", "--json").stdout
+    plan = run_martlet("log", "repair", str(broker.directory), "--drop-damaged", "-y", "--dry-run", "--json", check=False,
+                       timeout=60).stdout
     kinds = {json.loads(line)["kind"] for line in plan.splitlines()}
     assert "option" in kinds and "repaired" not in kinds
-    result = martlet("log", "repair", str(broker.directory), "--drop-damaged", "--execute")
-    assert result.returncode == 0, result.stdout + result.stderr
+    run_martlet("log", "repair", str(broker.directory), "--drop-damaged", "--execute", timeout=60)
     broker.start()
     until(lambda: all(leader(broker.address, name) == 1 for name in names))
     for name in names[1:]:
         assert [value[:1] for value in values(broker.address, name)] == [b"1", b"2"]
         fill(broker.address, name, 1)
-    assert martlet("cluster", "health", "-b", broker.address).returncode == 0
+    martlet(broker, "cluster", "health", timeout=60)
 
 
 def test_quarantined_log_is_deleted_with_its_topic(make_broker):
@@ -124,7 +123,7 @@ def test_corrupt_sealed_segment_is_not_truncated_after_a_crash(make_broker):
 
 def test_consumer_exits_with_an_error_at_a_corrupt_batch(make_broker):
     broker = make_broker()
-    martlet("topic", "create", "t", "-p", "1", "-c", "segment.bytes=1048576", "-b", broker.address)
+    martlet(broker, "topic", "create", "t", "-p", "1", "-c", "segment.bytes=1048576", check=False, timeout=60)
     producer = Producer({"bootstrap.servers": broker.address, "linger.ms": 0})
     for _ in range(4):
         producer.produce("t", b"v" * 400_000)
@@ -134,7 +133,7 @@ def test_consumer_exits_with_an_error_at_a_corrupt_batch(make_broker):
     log = broker.directory / "t-0" / f"{0:020}.log"
     flip_bit(log, log.stat().st_size // 2 + 300)
     broker.start()
-    result = martlet("consume", "t", "-e", "-b", broker.address)
+    result = martlet(broker, "consume", "t", "-e", check=False, timeout=60)
     assert result.returncode == 1 and len(result.stdout.splitlines()) == 1
     assert "CORRUPT_MESSAGE" in result.stderr and "t-0" in result.stderr
 
@@ -164,7 +163,7 @@ def test_node_starts_despite_unreadable_checkpoint_files(make_broker, end):
         assert kept.read_text() == "0\n1\nt 0"
         (line,) = [line for line in description.splitlines() if f"file={broker.directory / name} " in line]
         assert " ERROR log " in line and f"kept={kept}" in line
-    assert martlet("cluster", "health", "-b", broker.address).returncode == 0
+    martlet(broker, "cluster", "health", timeout=60)
     fill(broker.address, "t", 1)
     broker.stop()
     broker.start()
@@ -186,6 +185,6 @@ def test_lost_records_are_reported_even_if_recovery_points_are_also_lost(make_br
     broker.start()
     assert len(values(broker.address, "t")) == 4
     assert "offsets=4-4" in broker.log.read_text()
-    assert "4-4" in martlet("cluster", "health", "-b", broker.address).stdout
+    assert "4-4" in martlet(broker, "cluster", "health", check=False, timeout=60).stdout
     fill(broker.address, "t", 1)
     assert len(values(broker.address, "t")) == 5

@@ -5,7 +5,6 @@ import json
 import random
 import re
 import shutil
-import subprocess
 import time
 
 import confluent_kafka
@@ -15,8 +14,9 @@ import kafka
 import pytest
 import recorded
 from clients import CLIENTS, CODECS, KcatClient, record
+from command_line import run_martlet
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
-from harness import BINARY, until
+from harness import until
 from kafka_log_dirs_fixtures import SETTINGS as KAFKA_SETTINGS
 from kafka_log_dirs_fixtures import header_pairs, open_once, plain, read_partition
 
@@ -102,7 +102,7 @@ def without_snake_case_copies(fields):
 
 
 def dumped_lines(path):
-    result = subprocess.run([BINARY, "offsets", "--segment", path, "--records", "-o", "json"], capture_output=True)
+    result = run_martlet("offsets", "--segment", path, "--records", "-o", "json", check=False, text=False, timeout=None)
     assert result.returncode == 0 and result.stderr == b"", (path, result.stderr)
     lines = [without_snake_case_copies(json.loads(line)) for line in result.stdout.splitlines()]
     for line in lines:
@@ -635,8 +635,7 @@ def test_max_compaction_lag_rolls_the_active_segment_of_a_quiet_topic(make_broke
     def is_first_record_compacted():
         producer.produce("quiet", key="k", value="v")
         assert producer.flush(30) == 0
-        first = subprocess.run([BINARY, "consume", "quiet", "-b", broker.address, "-e", "-n", "1", "-f", "%o"],
-                               capture_output=True, text=True, timeout=30, check=True).stdout
+        first = run_martlet("consume", "quiet", "-b", broker.address, "-e", "-n", "1", "-f", "%o", timeout=30).stdout
         return int(first) > 0
 
     until(is_first_record_compacted, 60, "the first record of the key goes")

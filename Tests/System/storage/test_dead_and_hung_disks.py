@@ -1,10 +1,12 @@
 """Failover from dead and hung disks, and restarts after a failed sync."""
 import errno
 import fcntl
+import functools
 import os
 import struct
 import subprocess
 
+import command_line
 import pika
 import pytest
 from admin_listener import admin_port, send_request
@@ -13,10 +15,12 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from cost_fixtures import Peer, array, batch, data, text
 from disk_faults import FaultyDisk
 from full_disk_fixtures import Writer, keys, make_topic
-from harness import BINARY, free_port, run_as_root, until
+from harness import free_port, run_as_root, until
 from quorum_fixtures import cluster, live, make_node  # noqa: F401
 from replication_fixtures import addresses, described, in_sync
 from service_fixtures import ServiceManager
+
+martlet = functools.partial(command_line.martlet, check=False, timeout=None)
 
 STALLED, RESPONDING = "log directory is stalled", "a stalled log directory is responding again"
 
@@ -97,10 +101,6 @@ def create(nodes, topic, replicas, **config):
 
 def leader(node, topic="t"):
     return described([node], topic)[0].leader
-
-
-def martlet(node, *arguments):
-    return subprocess.run([BINARY, *arguments, "-b", node.address], capture_output=True, text=True)
 
 
 def get(node, path):

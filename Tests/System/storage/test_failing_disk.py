@@ -9,12 +9,13 @@ import struct
 import confluent_kafka
 import confluent_kafka.admin
 import pytest
+from command_line import martlet
 from disk_faults import FaultyDisk
 from full_disk_fixtures import Writer, keys, make_topic
 from harness import until
 from kafka import errors
 from kafka.admin import KafkaAdminClient
-from share_groups import SETTINGS, martlet, produce, share_consumer
+from share_groups import SETTINGS, produce, share_consumer
 
 EIO = 5
 

@@ -4,7 +4,6 @@ import itertools
 import os
 import re
 import shutil
-import subprocess
 import time
 
 import confluent_kafka
@@ -12,13 +11,14 @@ import confluent_kafka.admin
 import pytest
 from admin_listener import SETTING, admin_port, send_request
 from amqp_fixtures import connect, count, declare, make_amqp  # noqa: F401
+from command_line import martlet
 from disk_faults import FaultyDisk
 from full_disk_fixtures import VALUE, Writer, keys, make_topic, small_disk  # noqa: F401
-from harness import BINARY, FULL, run_as_root, until
+from harness import FULL, run_as_root, until
 from jms_fixtures import make_jms  # noqa: F401
 from openwire_client import Ack, Refused, logged_in
 from queue_clients import KafkaClient, receive_until
-from share_groups import SETTINGS, martlet
+from share_groups import SETTINGS
 
 
 @pytest.mark.parametrize("durability", ["page-cache", "fsync"])
@@ -256,7 +256,7 @@ def test_console_health_and_produce_report_low_disk_space(make_broker_on, tmp_pa
     broker = make_broker_on(tmp_path / "data", SETTING, "martlet.disk.reserve.bytes=1", f"martlet.disk.throttle.bytes={1 << 60}")
 
     def run(*args, **options):
-        return subprocess.run([BINARY, *args, "-b", broker.address], capture_output=True, text=True, timeout=60, **options)
+        return martlet(broker, *args, check=False, timeout=60, **options)
 
     def overview():
         return send_request(admin_port(broker), "/console/")[2].decode()

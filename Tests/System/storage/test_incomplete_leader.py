@@ -7,8 +7,8 @@ import shutil
 import struct
 
 import pytest
+from command_line import martlet, run_martlet
 from confluent_kafka.admin import AdminClient, NewTopic
-from damage_fixtures import martlet
 from harness import free_port, until
 from missing_records_fixtures import fill, logs, lose_segment, read, stop
 from quorum_fixtures import cluster, live, make_node  # noqa: F401
@@ -57,7 +57,7 @@ def crash_with_a_stale_replica(brokers, last_leader_stops=False):
 
 def awaited(brokers):
     """Returns the text of each problem that reports a waiting leader."""
-    health = martlet("cluster", "health", "-b", addresses(brokers))
+    health = martlet(brokers, "cluster", "health", check=False, timeout=60)
     found = [line for line in health.stdout.splitlines() if "waits for the replica" in line]
     assert not found or health.returncode == 11
     return found
@@ -79,7 +79,7 @@ def repair(node):
     with logs(node.directory / "t-0")[-2].open("r+b") as file:
         file.seek(50_000)
         file.write(b"damage")
-    assert martlet("log", "repair", str(node.directory), "--drop-damaged", "--execute").returncode == 0
+    run_martlet("log", "repair", str(node.directory), "--drop-damaged", "--execute", timeout=60)
 
 
 LOSSES = {
@@ -107,12 +107,12 @@ def test_leader_waits_for_the_complete_replica_across_restarts(brokers, loss):
     in_sync(brokers, "t", 3)
     assert len(read(addresses(brokers), "t")) == EARLY + LATE
     assert len({sum(log.stat().st_size for log in logs(node.directory / "t-0")) for node in brokers}) == 1
-    until(lambda: json.loads(martlet("cluster", "health", "-o", "json", "-b", addresses(brokers)).stdout)["healthy"])
+    until(lambda: json.loads(martlet(brokers, "cluster", "health", "-o", "json", check=False, timeout=60).stdout)["healthy"])
     until(lambda: not (leader.directory / "unverified-logs").exists())
 
 
 def elect(node, *partitions):
-    result = martlet("cluster", "elect", "unclean", *partitions, "-y", "-o", "json", "-b", node.address)
+    result = martlet(node, "cluster", "elect", "unclean", *partitions, "-y", "-o", "json", check=False, timeout=60)
     assert result.returncode == 0 and '"t"' in result.stdout, result
 
 
@@ -142,9 +142,9 @@ def test_commands_treat_a_waiting_partition_as_offline(brokers, make_node):  # n
     leader.start()
     make_node(controller_quorum_voters=leader.settings["controller.quorum.voters"]).start()
     until(lambda: len(awaited([stale])) == 2 and 5 in live(stale.address))
-    assert json.loads(martlet("cluster", "status", "-o", "json", "-b", stale.address).stdout)["offline"] == 2
-    assert "waits for the replica on broker 3" in martlet("topic", "describe", "t", "-b", stale.address).stdout
-    refused = martlet("cluster", "decommission", "3", "--execute", "-b", stale.address)
+    assert json.loads(martlet(stale, "cluster", "status", "-o", "json", check=False, timeout=60).stdout)["offline"] == 2
+    assert "waits for the replica on broker 3" in martlet(stale, "topic", "describe", "t", check=False, timeout=60).stdout
+    refused = martlet(stale, "cluster", "decommission", "3", "--execute", check=False, timeout=60)
     assert refused.returncode == 11 and "martlet cluster elect unclean" in refused.stderr
 
 
@@ -154,7 +154,7 @@ def test_reassignment_to_the_empty_leader_does_not_delete_the_complete_replica(b
     empty_disk(leader)
     leader.start()
     until(lambda: awaited([stale]))
-    martlet("cluster", "reassign", "--assign", "t:0=2", "--execute", "--wait", "0", "-b", stale.address)
+    martlet(stale, "cluster", "reassign", "--assign", "t:0=2", "--execute", "--wait", "0", check=False, timeout=60)
     complete.start()
     until(lambda: described([leader], "t")[0].replicas == [2])
     assert len(read(leader.address, "t")) == EARLY + LATE
@@ -170,10 +170,10 @@ def test_repaired_leader_does_not_yield_to_replicas_that_a_reassignment_is_addin
         file.seek(50_000)
         file.write(b"damage")
     # The new replicas cannot get past the damaged batch.
-    martlet("cluster", "reassign", "--assign", "single:0=2,3,4", "--execute", "--wait", "0", "-b", leader.address)
-    until(lambda: "damaged" in martlet("cluster", "health", "-b", leader.address).stdout)
+    martlet(leader, "cluster", "reassign", "--assign", "single:0=2,3,4", "--execute", "--wait", "0", check=False, timeout=60)
+    until(lambda: "damaged" in martlet(leader, "cluster", "health", check=False, timeout=60).stdout)
     stop(leader)
-    assert martlet("log", "repair", str(leader.directory), "--drop-damaged", "--execute").returncode == 0
+    run_martlet("log", "repair", str(leader.directory), "--drop-damaged", "--execute", timeout=60)
     (leader.directory / "replication-offset-checkpoint").unlink()
     leader.start()
     in_sync(brokers, "single", 3)
@@ -237,7 +237,8 @@ def test_leader_restored_from_an_older_copy_is_checked_without_eligible_leader_r
     stop(leader)
     copy = shutil.copytree(leader.directory, tmp_path / "copy")
     leader.start()
-    until(lambda: martlet("cluster", "elect", "preferred", "-b", stale.address) and described([stale], "t")[0].leader == 2)
+    until(lambda: martlet(stale, "cluster", "elect", "preferred", check=False, timeout=60)
+          and described([stale], "t")[0].leader == 2)
     fill(addresses(brokers), "t", count=LATE)
     in_sync(brokers, "t", 3)
     for node in (stale, complete, leader):

@@ -1,13 +1,13 @@
 """Log directories written by a real Apache Kafka 4.4 broker are opened in place, and every record is served."""
 import json
 import struct
-import subprocess
 
 import confluent_kafka
 import confluent_kafka.admin
 import pytest
 import recorded
-from harness import BINARY, until
+from command_line import run_martlet
+from harness import until
 from kafka_log_dirs_fixtures import SETTINGS, consumer, header_pairs, open_once, plain, read_partition
 
 SUFFIX = {"clean": "", "crashed": "-crashed", "torn": "-torn"}
@@ -85,7 +85,7 @@ def kafka_dump_lines(path):
 
 
 def martlet_dump_lines(path):
-    result = subprocess.run([BINARY, "offsets", "--segment", path], capture_output=True, text=True)
+    result = run_martlet("offsets", "--segment", path, check=False, timeout=None)
     lines = [line for line in result.stdout.splitlines() if not line.startswith(("Dumping ", "Log starting offset"))]
     return lines, result.returncode
 
@@ -158,7 +158,7 @@ def test_records_are_dumped_as_kafka_dumps_them(kind, tmp_path):
             tmp_path / "data" / dumped.relative_to(dumps).with_suffix(""))
         text = dumped.read_bytes().decode(errors="replace")
         theirs = [line for line in text.split("\n$ ")[-1].split("\n") if line.startswith("| ")]
-        result = subprocess.run([BINARY, "offsets", "--segment", file, "--records"], capture_output=True)
+        result = run_martlet("offsets", "--segment", file, "--records", check=False, text=False, timeout=None)
         ours = [line for line in result.stdout.decode(errors="replace").split("\n") if line.startswith("| ")]
         assert list(map(printable, ours)) == list(map(printable, theirs)), file
         assert result.returncode == 0, (file, result.stderr)

@@ -4,13 +4,13 @@ from contextlib import closing
 
 import pytest
 from admin_listener import SETTING, admin_port, send_request
+from command_line import martlet
 from confluent_kafka import Producer
 from disk_faults import FaultyDisk
 from harness import until
 from kafka import errors
 from kafka.admin import KafkaAdminClient
 from replication_fixtures import consume, described, make, produce
-from share_groups import martlet
 
 
 @pytest.fixture

@@ -6,8 +6,8 @@ import json
 import shutil
 
 import pytest
+from command_line import martlet, run_martlet
 from confluent_kafka.admin import AdminClient, NewTopic
-from damage_fixtures import martlet
 from harness import until
 from missing_records_fixtures import COUNT, fill, logs, lose_segment, read, stop
 from quorum_fixtures import cluster, live, make_node, nodes, topics  # noqa: F401
@@ -28,7 +28,7 @@ def test_single_node_reports_missing_records_and_serves_the_rest(make_broker, da
     fill(broker.address, "t")
     broker.stop()
     DAMAGES[damage](broker.directory)
-    verified = martlet("log", "verify", str(broker.directory))
+    verified = run_martlet("log", "verify", str(broker.directory), check=False, timeout=60)
     assert verified.returncode != 0 and "t-0" in verified.stdout and "missing" in verified.stdout, verified.stdout
     broker.start()
     found = read(broker.address, "t")
@@ -37,14 +37,14 @@ def test_single_node_reports_missing_records_and_serves_the_rest(make_broker, da
     missing_range = f"{missing[0]}-{missing[-1]}"
     assert any("ERROR" in line and "missing" in line and missing_range in line for line in broker.log.read_text().splitlines())
     for command in (["cluster", "health"], ["topic", "describe", "t"]):
-        assert missing_range in martlet(*command, "-b", broker.address).stdout
+        assert missing_range in martlet(broker, *command, check=False, timeout=60).stdout
     # Lost offsets are never reused, and the missing range is still reported after another restart.
     fill(broker.address, "t", count=1)
     assert read(broker.address, "t") == found + [(COUNT, 0)]
     broker.stop()
     broker.start()
     assert read(broker.address, "t") == found + [(COUNT, 0)]
-    assert missing_range in martlet("cluster", "health", "-b", broker.address).stdout
+    assert missing_range in martlet(broker, "cluster", "health", check=False, timeout=60).stdout
 
 
 def test_swapped_partition_directories_are_not_served_and_lose_nothing(make_broker):
@@ -88,7 +88,7 @@ def test_last_node_to_stop_recovers_lost_records_from_other_replicas(nodes, dama
         node.start()
     in_sync(nodes, "t", 3)
     assert read(addresses(nodes), "t") == [(number, number) for number in range(COUNT)]
-    until(lambda: json.loads(martlet("cluster", "health", "-o", "json", "-b", addresses(nodes)).stdout)["healthy"])
+    until(lambda: json.loads(martlet(nodes, "cluster", "health", "-o", "json", check=False, timeout=60).stdout)["healthy"])
     sizes = {node.number: sum(log.stat().st_size for log in logs(node.directory / "t-0")) for node in nodes}
     assert len(set(sizes.values())) == 1, sizes
 
@@ -133,7 +133,7 @@ def test_log_that_lost_its_only_segment_is_not_treated_as_empty(make_broker):
     broker.start()
     fill(broker.address, "t", count=1)
     assert read(broker.address, "t") == [(10, 0)]
-    assert "0-9" in martlet("cluster", "health", "-b", broker.address).stdout
+    assert "0-9" in martlet(broker, "cluster", "health", check=False, timeout=60).stdout
 
 
 def test_missing_partition_metadata_file_is_recreated(make_broker):
@@ -155,7 +155,7 @@ def test_directory_with_a_malformed_topic_id_is_neither_adopted_nor_deleted(make
     content = file.read_text()[:-3]
     file.write_text(content)
     future = shutil.copytree(file.parent, broker.directory / f"t-0.{'0' * 32}-future")
-    assert "not a valid topic ID" in martlet("log", "verify", str(broker.directory)).stdout
+    assert "not a valid topic ID" in run_martlet("log", "verify", str(broker.directory), check=False, timeout=60).stdout
     broker.start()
     broker.stop()
     assert "not a valid topic ID" in broker.log.read_text()

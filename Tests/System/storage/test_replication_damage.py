@@ -6,10 +6,11 @@ import struct
 import subprocess
 
 import pytest
+from command_line import martlet
 from confluent_kafka import Producer
 from disk_faults import FaultyDisk
 from harness import BINARY, free_port, until
-from operations_fixtures import healthy, martlet
+from operations_fixtures import healthy
 from quorum_fixtures import cluster, live, make_node  # noqa: F401
 from replication_fixtures import consume, in_sync
 
@@ -64,7 +65,7 @@ def damage(node, field, mask=0x40):
 
 
 def reports(node, kind):
-    result = subprocess.run([BINARY, "cluster", "health", "-o", "json", "-b", node.address], capture_output=True, text=True)
+    result = martlet(node, "cluster", "health", "-o", "json", check=False, timeout=None)
     return [problem["text"] for problem in json.loads(result.stdout)["problems"] if problem["kind"] == kind]
 
 

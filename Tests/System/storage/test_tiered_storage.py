@@ -1,7 +1,6 @@
 """Tiered storage: reads, deletions and restores with kcat and confluent-kafka, on one node and on three."""
 import json
 import shutil
-import subprocess
 import time
 
 import pytest
@@ -24,12 +23,13 @@ from bucket_fixtures import (  # noqa: F401
     store,
     value,
 )
+from command_line import martlet, run_martlet
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
-from harness import BINARY, free_port, until
+from harness import free_port, until
 from queues_fixtures import take
 from quorum_fixtures import cluster, make_node  # noqa: F401
-from share_groups import martlet, share_consumer
+from share_groups import share_consumer
 from stores import PROGRAMS, RealStore
 
 # ruff: noqa: F811
@@ -79,7 +79,7 @@ def test_offsets_timestamps_and_metrics_match_kafka(node, store):
     assert metric(node, 'kafka_server_brokertopicmetrics_remotefetchbytes_total{topic="t"}', "/metrics/kafka") == size
     until(lambda: metric(node, "kafka_server_brokertopicmetrics_remotelogsizebytes", "/metrics/kafka") == size)
     node.stop()
-    assert subprocess.run([BINARY, "log", "verify", node.directory], capture_output=True).returncode == 0
+    run_martlet("log", "verify", node.directory, text=False, timeout=None)
 
 
 def test_read_committed_consumers_and_share_groups_read_from_the_bucket(node):

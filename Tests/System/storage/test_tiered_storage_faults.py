@@ -27,8 +27,8 @@ from bucket_fixtures import (  # noqa: F401
     send,
     store,
 )
-from harness import BINARY, until
-from share_groups import martlet
+from command_line import martlet, run_martlet
+from harness import until
 from stores import KEY, SECRET, FaultyStore
 
 # ruff: noqa: F811
@@ -246,7 +246,7 @@ def test_a_web_identity_token_is_not_sent_to_a_custom_store(store, make_tiered, 
 
 def test_a_request_for_encrypted_uploads_is_refused():
     setting = "rsm.config.encryption.enabled=true"
-    result = subprocess.run([BINARY, "config", "check", "--set", setting], capture_output=True, text=True)
+    result = run_martlet("config", "check", "--set", setting, check=False, timeout=None)
     assert result.returncode != 0 and "could weaken security" in result.stderr
 
 
@@ -332,6 +332,5 @@ def test_invalid_tiering_settings_explain_the_expected_values(broker):
     for settings, expected_text in [([], "requires rsm.config.storage.s3.bucket.name"), (["bucket.name=s3://segments"], "without s3://"),
                             (["bucket.name=b", "endpoint.url=minio:9000"], "such as https://")]:
         flags = [word for setting in settings for word in ("--set", f"rsm.config.storage.s3.{setting}")]
-        result = subprocess.run([BINARY, "config", "check", "--set", "remote.log.storage.system.enable=true", *flags],
-                              capture_output=True, text=True)
+        result = run_martlet("config", "check", "--set", "remote.log.storage.system.enable=true", *flags, check=False, timeout=None)
         assert result.returncode != 0 and expected_text in result.stdout + result.stderr

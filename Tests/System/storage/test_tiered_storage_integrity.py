@@ -8,9 +8,9 @@ import time
 import pytest
 from bucket_faults_fixtures import fill, health
 from bucket_fixtures import QUICK, create, key, wait_until_offloaded, make_tiered, node, offset, read, restart, send, store  # noqa: F401
+from command_line import martlet
 from harness import free_port, until
 from quorum_fixtures import cluster, make_node  # noqa: F401
-from share_groups import martlet
 
 # ruff: noqa: F811
 

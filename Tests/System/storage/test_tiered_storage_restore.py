@@ -8,10 +8,10 @@ import time
 import pytest
 from bucket_faults_fixtures import fill, health
 from bucket_fixtures import commit, create, key, wait_until_offloaded, make_tiered, node, offset, read, restart, send, store  # noqa: F401
+from command_line import martlet
 from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import AclBinding, AdminClient, ConfigResource
 from harness import SUPPORT, resume_process, pause, until
-from share_groups import martlet
 
 # ruff: noqa: F811
 

@@ -2,7 +2,8 @@
 import subprocess
 
 import pytest
-from harness import BINARY, Broker
+from command_line import run_martlet
+from harness import Broker
 
 PASSWORDS = {"admin": "top-secret", "alice": "a-secret", "bob": "b-secret"}
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required " + " ".join(
@@ -19,9 +20,7 @@ def run(address, user, *args, code=0):
     """Runs a martlet command as `user` and returns its stdout, followed by its stderr if the command is expected to fail."""
     settings = {key: value for key, value in confluent_settings(address, user).items() if key != "bootstrap.servers"}
     flags = [flag for key, value in settings.items() for flag in ("-X", f"{key}={value}")]
-    result = subprocess.run(
-        [str(BINARY), *args, "-b", address, *flags], capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL)
-    assert result.returncode == code, result
+    result = run_martlet(*args, "-b", address, *flags, code=code, stdin=subprocess.DEVNULL, timeout=60)
     return result.stdout + result.stderr if code else result.stdout
 
 

@@ -4,7 +4,7 @@ from bucket_fixtures import (
     wait_until_offloaded,
     send,
 )
-from share_groups import martlet
+from command_line import martlet
 
 
 def health(node):

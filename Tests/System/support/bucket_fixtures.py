@@ -6,9 +6,10 @@ import subprocess
 
 import pytest
 from admin_listener import SETTING, admin_port, send_request
+from command_line import martlet
 from confluent_kafka import KafkaException, Producer, TopicPartition
 from harness import until
-from share_groups import SETTINGS, martlet
+from share_groups import SETTINGS
 from stores import KEY, SECRET, FaultyStore
 
 CLUSTER = "5L6g3nShT-eMCtK--X86sw"

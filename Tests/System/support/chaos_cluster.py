@@ -1,10 +1,10 @@
 """Three brokers that connect to each other through proxies, so that one can be partitioned from its peers but not from clients."""
 import socket
-import subprocess
 import threading
 
+from command_line import random_uuid, run_martlet
 from confluent_kafka.admin import AdminClient, NewTopic
-from harness import BINARY, free_port
+from harness import free_port
 from quorum_fixtures import Node
 
 
@@ -82,8 +82,7 @@ class Cluster:
     """
 
     def __init__(self, directory, has_links=True):
-        cluster = subprocess.run(
-            [str(BINARY), "storage", "random-uuid"], capture_output=True, text=True, check=True).stdout.strip()
+        cluster = random_uuid()
         ports = [{name: free_port() for name in ("client", "broker", "controller")} for _ in range(3)]
         self.links = [{name: Link(port[name]) for name in ("broker", "controller")} for port in ports] if has_links else []
         advertised_ports = [{name: link.port for name, link in links.items()} for links in self.links] or ports
@@ -122,10 +121,7 @@ class Cluster:
 
     def settle(self, seconds=90):
         """Waits until the cluster is healthy."""
-        result = subprocess.run(
-            [str(BINARY), "cluster", "health", "-b", self.servers, "--wait", f"{seconds}s"], capture_output=True, text=True,
-            timeout=seconds + 60)
-        assert result.returncode == 0, result.stdout + result.stderr
+        run_martlet("cluster", "health", "-b", self.servers, "--wait", f"{seconds}s", timeout=seconds + 60)
 
     def end(self):
         for node in self.nodes:

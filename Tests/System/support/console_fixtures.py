@@ -2,22 +2,20 @@
 import http.client
 import json
 import re
-import subprocess
 import urllib.parse
 
 import pytest
 from access_fixtures import AuthBroker
 from admin_listener import SETTING, admin_port, send_request
 from browser import Browser
-from harness import BINARY, until
+from command_line import martlet
+from harness import until
 
 MARKUP = "<img src=x onerror=window.isBroken=1>\"'&<script>window.isBroken=1</script>"
 
 
-def run(broker, *args, check=True, **options):
-    result = subprocess.run([str(BINARY), *args, "-b", broker.address], capture_output=True, text=True, timeout=120, **options)
-    assert result.returncode == 0 or not check, result
-    return result.stdout
+def run(broker, *args, **options):
+    return martlet(broker, *args, **options).stdout
 
 
 def record(value, key=None, **headers):

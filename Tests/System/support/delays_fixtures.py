@@ -1,7 +1,8 @@
 """Fixtures and helpers that test_delayed_delivery.py shares with other tests."""
 import json
 
-from share_groups import martlet
+from command_line import martlet
+
 
 
 def waiting(node, *args):

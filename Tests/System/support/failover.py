@@ -1,13 +1,13 @@
 """Measures how long a cluster is unavailable for writes when one of its nodes goes down."""
 import json
-import subprocess
 import threading
 import time
 
 from chaos_cluster import Cluster
+from command_line import martlet
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-from harness import BINARY, until
+from harness import until
 
 
 def cluster(directory, settings=()):
@@ -68,16 +68,14 @@ def coordinator(cluster, group):
 
 
 def controller(cluster):
-    result = subprocess.run(
-        [str(BINARY), "cluster", "quorum", "-o", "json", "-b", cluster.servers], capture_output=True, text=True, check=True)
+    result = martlet(cluster.servers, "cluster", "quorum", "-o", "json", timeout=None)
     return cluster.nodes[json.loads(result.stdout)["leader"] - 1]
 
 
 def move_leader_off(cluster, other):
     """Moves partition leadership off `other`, so that a node failure affects only one of the two roles."""
     if leader(cluster) is other:
-        subprocess.run([str(BINARY), "cluster", "drain", str(other.number), "--execute", "-b", cluster.servers],
-                       capture_output=True)
+        martlet(cluster.servers, "cluster", "drain", other.number, "--execute", check=False, text=False, timeout=None)
 
 
 def pause(cluster, node, event):

@@ -1,9 +1,13 @@
 """Fixtures and helpers that test_group_commands.py shares with other tests."""
+import functools
 import json
 import subprocess
 
+import command_line
 import pytest
 from harness import BINARY
+
+martlet = functools.partial(command_line.martlet, timeout=60)
 
 MEMBER = ["-X", "session.timeout.ms=6000", "-X", "heartbeat.interval.ms=200"]
 
@@ -13,11 +17,6 @@ def cluster(make_broker):
     return make_broker("group.initial.rebalance.delay.ms=0", "group.consumer.heartbeat.interval.ms=200",
                        "group.consumer.min.heartbeat.interval.ms=200", "group.consumer.min.session.timeout.ms=6000",
                        "group.consumer.session.timeout.ms=6000")
-
-
-def martlet(cluster, *args, check=True, **options):
-    return subprocess.run([BINARY, *args, "-b", cluster.address], check=check, capture_output=True, text=True, timeout=60,
-                          **options)
 
 
 def fill(cluster, topic, partitions, count):

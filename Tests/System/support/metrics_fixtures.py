@@ -1,11 +1,9 @@
 """Fixtures and helpers that test_metrics.py shares with other tests."""
 import json
-import subprocess
 
-from harness import BINARY
+from command_line import martlet
 
 
 def read_metrics(broker):
-    result = subprocess.run([BINARY, "cluster", "metrics", "-o", "json", "-b", broker.address], check=True,
-                          capture_output=True, text=True)
+    result = martlet(broker, "cluster", "metrics", "-o", "json", timeout=None)
     return {row["name"]: row["value"] for row in json.loads(result.stdout)}

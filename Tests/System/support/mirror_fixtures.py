@@ -5,9 +5,10 @@ import subprocess
 import time
 
 import pytest
+from command_line import run_martlet
 from confluent_kafka import IsolationLevel, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic, OffsetSpec
-from harness import BINARY, Broker, until
+from harness import Broker, until
 
 # Short mirror intervals, and small internal topics, which are quicker to create.
 SETTINGS = ["martlet.mirror.topics.interval.ms=300", "martlet.mirror.groups.interval.ms=300", "group.initial.rebalance.delay.ms=0",
@@ -21,9 +22,7 @@ def run(cluster, *args, code=0, **options):
     followed by its stderr if it is expected to fail. With `code=None`, returns the completed process."""
     if "input" not in options:
         options["stdin"] = subprocess.DEVNULL
-    result = subprocess.run(
-        [str(BINARY), *map(str, args), "-b", cluster.address, *getattr(cluster, "client_flags", [])],
-        capture_output=True, text=True, timeout=180, **options)
+    result = run_martlet(*args, "-b", cluster.address, *getattr(cluster, "client_flags", []), check=False, timeout=180, **options)
     if code is None:
         return result
     assert result.returncode == code, f"{args}: {result.stdout}{result.stderr}"

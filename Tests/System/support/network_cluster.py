@@ -2,6 +2,7 @@
 import os
 import subprocess
 
+from command_line import random_uuid, run_martlet
 from confluent_kafka.admin import AdminClient, NewTopic
 from harness import BINARY, resume_process, pause, has_signal_handlers, until
 from network import Network, run
@@ -43,8 +44,7 @@ class HostNode(Node):
 class NetworkCluster:
     def __init__(self, directory, **settings):
         self.network = Network(COUNT)
-        cluster = subprocess.run(
-            [str(BINARY), "storage", "random-uuid"], capture_output=True, text=True, check=True).stdout.strip()
+        cluster = random_uuid()
         voters = ",".join(f"{n}@{self.network.address(n)}:9093" for n in range(1, COUNT + 1))
         self.nodes = [HostNode(n, directory, cluster, self.network, voters, **settings) for n in range(1, COUNT + 1)]
         self.servers = ",".join(node.address for node in self.nodes)
@@ -86,10 +86,7 @@ class NetworkCluster:
 
     def settle(self, seconds=90):
         """Waits until the cluster is healthy."""
-        result = subprocess.run(
-            [str(BINARY), "cluster", "health", "-b", self.servers, "--wait", f"{seconds}s"], capture_output=True, text=True,
-            timeout=seconds + 60)
-        assert result.returncode == 0, result.stdout + result.stderr
+        run_martlet("cluster", "health", "-b", self.servers, "--wait", f"{seconds}s", timeout=seconds + 60)
 
     def end(self):
         for node in self.nodes:

@@ -1,16 +1,7 @@
 """Fixtures and helpers that test_operations.py shares with other tests."""
-import subprocess
-
-from harness import BINARY
+from command_line import martlet
 from history import faults, read
 from replication_fixtures import addresses
-
-
-def martlet(nodes, *args, code=0):
-    result = subprocess.run(
-        [str(BINARY), *args, "-b", addresses(nodes)], capture_output=True, text=True, timeout=120)
-    assert result.returncode == code, result.stdout + result.stderr
-    return result.stdout
 
 
 def healthy(nodes):

@@ -3,9 +3,9 @@ import json
 import subprocess
 import threading
 
+from command_line import martlet
 from confluent_kafka import AcknowledgeType
 from harness import BINARY, until
-from share_groups import martlet
 
 
 def lines(numbers):

@@ -4,6 +4,7 @@ import socket
 import subprocess
 
 import pytest
+from command_line import random_uuid
 from confluent_kafka.admin import AdminClient, NewTopic
 from harness import BINARY, free_port
 
@@ -58,8 +59,7 @@ class Node:
 
 @pytest.fixture
 def cluster():
-    return subprocess.run(
-        [str(BINARY), "storage", "random-uuid"], capture_output=True, text=True, check=True).stdout.strip()
+    return random_uuid()
 
 
 @pytest.fixture

@@ -8,8 +8,9 @@ from collections.abc import Callable
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 from aiokafka.abc import AbstractTokenProvider as AioTokens
 from aiokafka.helpers import create_ssl_context
+from command_line import run_martlet
 from confluent_kafka import Consumer, Producer
-from harness import BINARY, Broker, free_port, until
+from harness import Broker, free_port, until
 from kafka import KafkaConsumer, KafkaProducer
 from kafka.net.sasl.oauth import AbstractTokenProvider
 
@@ -61,17 +62,14 @@ class SaslBroker(Broker):
             f"listeners=PLAINTEXT://{self.address},CLIENTS://{self.sasl_address}",
             "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CLIENTS:SASL_PLAINTEXT", *settings]
 
-    def run(self, *args, properties=None, **options):
+    def run(self, *args, properties=None, text=False, **options):
         """Runs a martlet command against the SASL listener."""
-        return subprocess.run(
-            [str(BINARY), *args, "-b", self.sasl_address, "--timeout", "5s", *flags(properties or {})], capture_output=True,
-            timeout=60,
-            **options)
+        return run_martlet(*args, "-b", self.sasl_address, "--timeout", "5s", *flags(properties or {}), check=False, text=text,
+                           timeout=60, **options)
 
     def metric(self, name, *labels):
         """Returns the sum of a metric over the series that contain every string in `labels`."""
-        result = subprocess.run(
-            [str(BINARY), "cluster", "metrics", "-b", self.address], capture_output=True, text=True, check=True, timeout=60)
+        result = run_martlet("cluster", "metrics", "-b", self.address, timeout=60)
         found = [line for line in result.stdout.splitlines() if f" {name}" in line and all(label in line for label in labels)]
         return sum(float(line.split()[-1]) for line in found)
 
@@ -152,9 +150,7 @@ def martlet(address, topic, login):
     own = login.properties() | ({"sasl.oauthbearer.token": login.token()} if login.token else {})
 
     def run(*args, **options):
-        result = subprocess.run([str(BINARY), *args, "-b", address, *flags(own)], capture_output=True, timeout=60, **options)
-        assert result.returncode == 0, result
-        return result.stdout
+        return run_martlet(*args, "-b", address, *flags(own), text=False, timeout=60, **options).stdout
 
     run("produce", topic, input=b"\n".join(VALUES) + b"\n")
     assert sorted(run("consume", topic, "--offset", "start", "-e", "-f", "%s\\n").splitlines(), key=int) == VALUES

@@ -1,7 +1,5 @@
 """Fixtures and helpers that test_sasl.py shares with other tests."""
-import subprocess
-
-from harness import BINARY
+from command_line import martlet
 from sasl_clients import SaslBroker, Login
 
 PLAIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="al=ice, secret" user_bob="b";'
@@ -19,5 +17,4 @@ class AuthBroker(SaslBroker):
         return self.run(*args, properties=Login(mechanism, user, password).properties(), **options)
 
     def user(self, *args, **options):
-        return subprocess.run(
-            [str(BINARY), "user", *args, "-b", self.address], capture_output=True, text=True, timeout=60, **options)
+        return martlet(self, "user", *args, check=False, timeout=60, **options)

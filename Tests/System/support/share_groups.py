@@ -1,7 +1,7 @@
 """Helpers for share group tests. When run as a script, this is a consumer that acquires records and never acknowledges them."""
-import subprocess
 import sys
 
+from command_line import martlet  # noqa: F401
 from confluent_kafka import Producer, ShareConsumer
 
 # Members receive their assignments immediately, and acquisition locks can be short.
@@ -12,14 +12,6 @@ SETTINGS = [
 # Locks and sessions that outlast any test: a record that reaches another worker was released, and did not time out.
 NO_TIMEOUTS = [
     f"group.share.{bound}{name}.ms=3600000" for bound in ("", "max.") for name in ("record.lock.duration", "session.timeout")]
-
-
-def martlet(broker, *args, check=True, input=None):
-    """Runs a martlet command against a broker."""
-    from harness import BINARY
-    result = subprocess.run([str(BINARY), *args, "-b", broker.address], capture_output=True, text=True, timeout=120, input=input)
-    assert result.returncode == 0 or not check, result.stdout + result.stderr
-    return result
 
 
 def produce(address, topic, count, per_batch=10, **fields):

@@ -2,6 +2,7 @@
 import subprocess
 
 import pytest
+from command_line import run_martlet
 from harness import BINARY, Broker, free_port
 
 PASSWORD = "secret"
@@ -43,7 +44,7 @@ class TlsBroker(Broker):
     def martlet(self, *args, properties=(), **options):
         given = ["security.protocol=SSL", f"ssl.ca.location={self.trust}", *properties]
         flags = [flag for each in given for flag in ("-X", each)]
-        return subprocess.run([str(BINARY), *args, "-b", self.secure, *flags], capture_output=True, timeout=120, **options)
+        return run_martlet(*args, "-b", self.secure, *flags, check=False, text=False, **options)
 
 
 @pytest.fixture
