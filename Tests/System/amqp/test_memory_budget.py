@@ -6,10 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from amqp_fixtures import connect, consume, count, declare, drain, make_amqp, method, opened, publish, pump  # noqa: F401
 from bulk_amqp import BulkClient, message
-from command_line import martlet
+from command_line import martlet, read_metrics
 from disk_faults import FaultyDisk
 from harness import until
-from metrics_fixtures import read_metrics
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from access_fixtures import run
 from admin_listener import SETTING, admin_port
 from command_line import run_martlet
 from harness import BINARY
-from sasl_fixtures import AuthBroker
+from sasl_clients import PasswordBroker
 from tls_fixtures import certificates, make_tls_broker, openssl  # noqa: F401
 
 
@@ -29,7 +29,7 @@ def test_missing_tls_or_sasl_error_names_the_client_property(make_tls_broker, tm
     code, last, _ = list_topics(secured.address, "security.protocol=SSL", timeout="3s")
     assert code == 5 and "-X security.protocol=PLAINTEXT" in last, last
     (tmp_path / "guarded").mkdir()
-    auth_broker = AuthBroker(tmp_path / "guarded/data").start()
+    auth_broker = PasswordBroker(tmp_path / "guarded/data").start()
     try:
         code, last, output = list_topics(auth_broker.sasl_address)
         assert code == 5 and "-X security.protocol=SASL_PLAINTEXT" in last and output.count("\n") <= 2, output

@@ -7,7 +7,7 @@ import pytest
 from amqp_fixtures import connect, make_amqp  # noqa: F401
 from command_line import martlet, run_martlet
 from harness import free_port, until
-from sasl_fixtures import AuthBroker
+from sasl_clients import PasswordBroker
 
 
 def levels(broker, *args):
@@ -83,7 +83,7 @@ def test_debug_output_explains_clients_and_the_cluster(make_amqp):  # noqa: F811
 
 
 def test_debug_output_names_users_but_not_passwords(tmp_path):
-    broker = AuthBroker(tmp_path / "data", "martlet.log.level=debug", "martlet.log.format=json").start()
+    broker = PasswordBroker(tmp_path / "data", "martlet.log.level=debug", "martlet.log.format=json").start()
     try:
         assert broker.command("topic", "list", user="alice", password="al=ice, secret").returncode == 0
         logged(broker, "connection", "authenticated", principal="User:alice", mechanism="PLAIN")

@@ -10,7 +10,7 @@ BALANCER = {"martlet_balance": "on", "martlet_balance_interval_ms": 200, "auto_l
 PERIODIC_ELECTION = {"leader_imbalance_check_interval_seconds": 1}
 
 
-class Brokers:
+class UnreachablePeerCluster:
     """Three brokers with a partition each. The last one's peers reach it through a proxy, which stands in for DNS."""
 
     def __init__(self, make_node, proxy, has_dedicated_controller, settings):
@@ -60,7 +60,7 @@ def proxy():
 
 
 def test_balancer_waits_while_the_address_belongs_to_another_broker(make_node, proxy):
-    brokers = Brokers(make_node, proxy, False, BALANCER)
+    brokers = UnreachablePeerCluster(make_node, proxy, False, BALANCER)
     last, peers = brokers.last, brokers.peers
     cause = f"another node responds at 127.0.0.1:{proxy.port}"
 
@@ -91,7 +91,7 @@ def test_balancer_waits_while_the_address_belongs_to_another_broker(make_node, p
 
 
 def test_periodic_election_waits_but_failover_and_requested_elections_do_not(make_node, proxy):
-    brokers = Brokers(make_node, proxy, True, PERIODIC_ELECTION)
+    brokers = UnreachablePeerCluster(make_node, proxy, True, PERIODIC_ELECTION)
     last, (controller,) = brokers.last, brokers.controllers
     martlet(brokers.nodes, "topic", "create", "alone", "--replica-assignment", str(last.number))
     brokers.resolve_to(None)

@@ -11,10 +11,9 @@ import ssl
 import subprocess
 
 import pytest
-from certificates_fixtures import sign
 from command_line import martlet, run_martlet
 from harness import BINARY, free_port, until
-from tls_fixtures import certificates  # noqa: F401
+from tls_fixtures import certificates, sign  # noqa: F401
 
 GUEST = {"Authorization": "Basic " + base64.b64encode(b"guest:guest").decode()}
 

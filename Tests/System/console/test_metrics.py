@@ -3,11 +3,10 @@ import socket
 import struct
 import time
 
-from command_line import martlet
+from command_line import martlet, read_metrics
 from confluent_kafka import Producer
 from cost_fixtures import array, data, text
 from harness import until
-from metrics_fixtures import read_metrics
 
 
 def produce(broker, topic, count):

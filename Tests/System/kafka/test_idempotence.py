@@ -1,8 +1,8 @@
 """An idempotent producer neither loses nor duplicates records when responses are dropped and brokers are killed."""
 import confluent_kafka
 import confluent_kafka.admin
+from clients import read_all
 from harness import FULL
-from idempotence_fixtures import read_all
 from lossy_proxy import LossyProxy
 
 COUNT = 200_000 if FULL else 20_000

@@ -16,7 +16,7 @@ import recorded
 from access_fixtures import PASSWORDS, auth_broker  # noqa: F401
 from access_fixtures import run as run_as
 from admin_listener import SETTING, admin_port, send_request
-from chaos_cluster import Cluster
+from chaos_cluster import LoopbackCluster
 from confluent_kafka import Consumer, Producer, TopicPartition
 from harness import FULL, SUPPORT, until
 from streams_member import StreamsMember, subtopology, word_count
@@ -160,7 +160,7 @@ class Instance:
 
 @pytest.fixture
 def cluster(tmp_path):
-    created = Cluster(tmp_path, has_links=False)
+    created = LoopbackCluster(tmp_path, has_links=False)
     settings = [
         *QUICK, "group.streams.num.standby.replicas=1", "default.replication.factor=3", "offsets.topic.num.partitions=1",
         "transaction.state.log.num.partitions=3", "transaction.abort.timed.out.transaction.cleanup.interval.ms=500",

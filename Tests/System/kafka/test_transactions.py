@@ -15,11 +15,10 @@ import aiokafka
 import confluent_kafka
 import kafka
 import pytest
-from command_line import martlet
+from command_line import martlet, read_metrics
 from harness import BINARY, FULL, SUPPORT, until
 from kafka.admin import KafkaAdminClient, NewTopic
 from kafka.record.default_records import DefaultRecordBatchBuilder
-from metrics_fixtures import read_metrics
 from raw_client import RawClient
 from transactional_clients import CLIENTS
 

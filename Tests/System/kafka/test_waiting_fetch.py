@@ -2,11 +2,10 @@
 import struct
 
 import pytest
-from command_line import martlet
+from command_line import martlet, read_metrics
 from confluent_kafka import Producer
 from cost_fixtures import Peer, array, batch, data, text
 from harness import until
-from metrics_fixtures import read_metrics
 
 PARTITIONS = 20
 PRODUCE, FETCH, DELETE_RECORDS = 0, 1, 21

@@ -23,7 +23,7 @@ from quorum_fixtures import Node, live
 from replication_fixtures import addresses, described, in_sync, make
 
 
-class Cluster:
+class ProxiedCluster:
     """Three nodes, each with a second listener behind a proxy."""
 
     def __init__(self, directory, cluster_id):
@@ -66,13 +66,13 @@ class Cluster:
 
 @pytest.fixture
 def three_sources(tmp_path):
-    with Cluster(tmp_path / "source", "5L6g3nShT-eMCtK--X86sw") as cluster:
+    with ProxiedCluster(tmp_path / "source", "5L6g3nShT-eMCtK--X86sw") as cluster:
         yield cluster.wait_until_live()
 
 
 @pytest.fixture
 def three_targets(tmp_path):
-    with Cluster(tmp_path / "target", "q1Sh-9_ISia_zwGINzRvyQ") as cluster:
+    with ProxiedCluster(tmp_path / "target", "q1Sh-9_ISia_zwGINzRvyQ") as cluster:
         yield cluster.wait_until_live()
 
 
@@ -136,7 +136,7 @@ def test_the_balancer_moves_mirrored_partitions_while_they_are_copied(source, th
 
 
 def test_a_promotion_syncs_the_records_and_the_abort_markers_on_every_replica(source, tmp_path):
-    target, disks = Cluster(tmp_path / "target", "q1Sh-9_ISia_zwGINzRvyQ"), []
+    target, disks = ProxiedCluster(tmp_path / "target", "q1Sh-9_ISia_zwGINzRvyQ"), []
     for node in target.nodes:
         node.directory.mkdir(parents=True, exist_ok=True)
         (library := tmp_path / f"faults-{node.number}").mkdir()

@@ -6,11 +6,11 @@ import types
 
 import share_groups
 from access_fixtures import AuthBroker, confluent_settings
+from command_line import read_metrics
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from disk_faults import FaultyDisk
 from harness import free_port, until
-from metrics_fixtures import read_metrics
 from mirror_fixtures import (  # noqa: F401
     SETTINGS,
     Mirror,

@@ -11,7 +11,7 @@ import time
 import pytest
 from debian import package, with_dependencies
 from harness import BINARY, ROOT, free_port, until
-from service_fixtures import ServiceManager
+from service_manager import ServiceManager
 from tour_fixtures import commands
 
 pytestmark = pytest.mark.production_build

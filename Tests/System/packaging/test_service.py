@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 from harness import BINARY, Broker, free_port, run_as_root, until
-from service_fixtures import ServiceManager
+from service_manager import ServiceManager
 
 
 @pytest.fixture(params=["path", "abstract"])

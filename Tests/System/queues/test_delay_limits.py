@@ -9,9 +9,8 @@ from amqp_fixtures import connect, count, declare, drain, make_amqp  # noqa: F40
 from command_line import martlet
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
-from delays_fixtures import waiting
 from harness import until
-from queues_fixtures import counts
+from queues_fixtures import counts, waiting
 from share_groups import SETTINGS
 
 # ruff: noqa: F811

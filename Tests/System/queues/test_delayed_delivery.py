@@ -17,11 +17,10 @@ from confluent_kafka import KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 from console_fixtures import post
 from console_pages_fixtures import page
-from delays_fixtures import waiting
 from harness import until
 from mirror_fixtures import offset_range
 from pika.exceptions import ChannelClosedByBroker
-from queues_fixtures import counts, kcat, lines, take
+from queues_fixtures import counts, kcat, lines, take, waiting
 from share_groups import SETTINGS, share_consumer
 
 # ruff: noqa: F811

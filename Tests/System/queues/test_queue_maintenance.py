@@ -7,8 +7,8 @@ from amqp_cluster_fixtures import AmqpCluster, stop
 from amqp_fixtures import amqp, channel, consume, drain, make_amqp, publish, pump  # noqa: F401
 from command_line import martlet
 from confluent_kafka import Producer
-from delays_fixtures import waiting
 from harness import until
+from queues_fixtures import waiting
 
 # ruff: noqa: F811
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")

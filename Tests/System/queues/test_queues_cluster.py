@@ -1,16 +1,15 @@
 """Queues on three nodes keep their guarantees when their leaders fail."""
 import subprocess
 
-from chaos_cluster import Cluster
+from chaos_cluster import LoopbackCluster
 from command_line import martlet
 from harness import until
 from queues_fixtures import WorkerProcess, counts, kcat, dead_letters, lines, take
 from share_groups import SETTINGS, share_consumer
-from shares_cluster_fixtures import leader
 
 
 def test_expiry_limits_and_single_active_consumer_survive_leader_failover(tmp_path):
-    cluster = Cluster(tmp_path, has_links=False)
+    cluster = LoopbackCluster(tmp_path, has_links=False)
     for node in cluster.nodes:
         node.settings |= dict(setting.split("=") for setting in [*SETTINGS, "share.coordinator.state.topic.num.partitions=3"])
     cluster.start()
@@ -18,9 +17,9 @@ def test_expiry_limits_and_single_active_consumer_survive_leader_failover(tmp_pa
 
     def replace_leader(name):
         cluster.settle()
-        victim = leader(cluster, f"queue.{name}")
+        victim = cluster.leader(f"queue.{name}")
         victim.kill()
-        until(lambda: leader(cluster, f"queue.{name}") is not victim)
+        until(lambda: cluster.leader(f"queue.{name}") is not victim)
         victim.start()
 
     try:

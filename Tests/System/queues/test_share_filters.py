@@ -3,13 +3,11 @@ import json
 import time
 
 import pytest
-from chaos_cluster import Cluster
-from command_line import martlet
+from chaos_cluster import LoopbackCluster
+from command_line import martlet, read_metrics
 from confluent_kafka import AcknowledgeType, Producer
 from harness import until
-from metrics_fixtures import read_metrics
 from share_groups import NO_TIMEOUTS, SETTINGS, share_consumer
-from shares_cluster_fixtures import leader
 
 
 @pytest.fixture
@@ -173,7 +171,7 @@ def test_filters_that_are_invalid_or_would_delete_messages_are_refused(broker):
 
 @pytest.mark.release
 def test_exactly_the_matching_records_of_a_million_arrive_while_leaders_are_killed(tmp_path):
-    cluster = Cluster(tmp_path, has_links=False)
+    cluster = LoopbackCluster(tmp_path, has_links=False)
     cluster.address = cluster.servers
     for node in cluster.nodes:
         node.settings |= dict(setting.split("=") for setting in [*SETTINGS, "share.coordinator.state.topic.num.partitions=1"])
@@ -191,7 +189,7 @@ def test_exactly_the_matching_records_of_a_million_arrive_while_leaders_are_kill
                 received.update(int(message.value()) for message in consumer.poll(0.2) if message.error() is None)
             if topic:
                 cluster.settle()
-                victim = leader(cluster, topic)
+                victim = cluster.leader(topic)
                 victim.kill()
                 victim.start()
         assert received == set(range(7, 1_000_000, 100))

@@ -4,19 +4,18 @@ import sys
 import threading
 
 import pytest
-from chaos_cluster import Cluster
+from chaos_cluster import LoopbackCluster
 from command_line import martlet
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from harness import BINARY, SUPPORT, until
 from share_groups import NO_TIMEOUTS, SETTINGS
-from shares_cluster_fixtures import leader
 
 
 @pytest.fixture
 def cluster(tmp_path, request):
     """Three brokers: one leads the topic `jobs`, and another is the share coordinator for its groups."""
-    created = Cluster(tmp_path, has_links=False)
+    created = LoopbackCluster(tmp_path, has_links=False)
     settings = [*SETTINGS, "share.coordinator.state.topic.num.partitions=1", *getattr(request, "param", ())]
     for node in created.nodes:
         node.settings |= dict(setting.split("=") for setting in settings)
@@ -24,7 +23,7 @@ def cluster(tmp_path, request):
     created.make("first", 1)
     # The first worker in the cluster triggers creation of the share state topic.
     martlet(created.servers, "work", "first", "-g", "first", "--idle", "1s")
-    states = leader(created, "__share_group_state").number
+    states = created.leader("__share_group_state").number
     others = [node.number for node in created.nodes if node.number != states]
     admin = AdminClient({"bootstrap.servers": created.servers})
     topic = NewTopic("jobs", 1, replica_assignment=[[*others, states]], config={"min.insync.replicas": "2"})
@@ -61,7 +60,7 @@ def lag(cluster):
 def test_no_record_is_lost_when_a_broker_dies_under_load(cluster, topic):
     workers = [Worker(cluster) for _ in range(3)]
     producer = Producer({"bootstrap.servers": cluster.servers, "acks": "all", "enable.idempotence": True, "log_level": 0})
-    victim = leader(cluster, topic)
+    victim = cluster.leader(topic)
     errors = []
     for number in range(3000):
         producer.produce("jobs", str(number), on_delivery=lambda error, _: errors.append(error) if error else None)
@@ -87,7 +86,7 @@ def test_acquired_records_are_redelivered_without_a_timeout_after_a_broker_dies(
     assert len(holder.stdout.readline().split()) == 10
     worker = Worker(cluster)
     until(lambda: len(martlet(cluster.servers, "group", "members", "workers", "--no-headers").stdout.splitlines()) == 2)
-    leader(cluster, "jobs").kill()
+    cluster.leader("jobs").kill()
     until(lambda: lag(cluster) == "0")
     holder.kill()
     holder.wait(30)

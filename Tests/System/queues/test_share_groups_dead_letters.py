@@ -4,10 +4,9 @@ import json
 import subprocess
 
 import pytest
-from command_line import martlet
+from command_line import martlet, read_metrics
 from confluent_kafka import Producer
 from harness import BINARY, until
-from metrics_fixtures import read_metrics
 
 
 @pytest.fixture

@@ -2,11 +2,10 @@
 import struct
 import time
 
-from command_line import martlet
+from command_line import martlet, read_metrics
 from cost_fixtures import Peer, array, data, text
 from crc32c import crc32c
 from harness import until
-from metrics_fixtures import read_metrics
 
 SHARE = 64 << 10
 PARTITIONS = 10

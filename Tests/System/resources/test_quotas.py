@@ -15,7 +15,7 @@ from harness import BINARY, until
 from kafka import KafkaConsumer, KafkaProducer
 from kafka.admin import KafkaAdminClient
 from kafka.protocol.admin.client_quotas import AlterClientQuotasRequest, DescribeClientQuotasRequest
-from sasl_fixtures import AuthBroker
+from sasl_clients import PasswordBroker
 from tour_fixtures import run
 
 # Allows a burst of two seconds' worth of quota.
@@ -132,7 +132,7 @@ def test_quota_is_enforced_on_a_consumer_that_ignores_throttle_time(make_broker)
 
 
 def test_user_quota_is_shared_by_its_clients_and_the_default_is_per_user(tmp_path):
-    broker = AuthBroker(tmp_path / "data", *LONG).start()
+    broker = PasswordBroker(tmp_path / "data", *LONG).start()
     try:
         def login(user):
             return {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": user,

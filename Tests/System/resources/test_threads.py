@@ -11,9 +11,9 @@ import pika
 import pytest
 from amqp_fixtures import connect, consume, count, declare, make_amqp, pump  # noqa: F401
 from clients import ConfluentClient, KcatClient, expect
+from command_line import read_metrics
 from harness import until
 from jms_fixtures import make_jms  # noqa: F401
-from metrics_fixtures import read_metrics
 from mirror_fixtures import SETTINGS as MIRROR_SETTINGS
 from mirror_fixtures import Mirror, assert_same_records
 from openwire_client import logged_in

@@ -7,10 +7,9 @@ import ssl
 
 import pytest
 from admin_listener import SETTING, admin_port, send_request
-from certificates_fixtures import sign
 from command_line import martlet, run_martlet
 from harness import until
-from tls_fixtures import PASSWORD, certificates, make_tls_broker, openssl, starts  # noqa: F401
+from tls_fixtures import PASSWORD, certificates, make_tls_broker, openssl, sign, starts  # noqa: F401
 
 
 def served_fingerprint(broker):

@@ -7,9 +7,8 @@ import time
 import pytest
 from harness import until
 from kafka.net.sasl import scram
-from sasl_clients import Login, aiokafka, confluent, kafka_python, kcat, martlet, round_trips
+from sasl_clients import Login, PasswordBroker, aiokafka, confluent, kafka_python, kcat, martlet, round_trips
 from raw_client import RawClient
-from sasl_fixtures import AuthBroker
 
 SECRET = "delegation.token.secret.key=one-for-all-nodes"
 ACL_SETTINGS = ("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
@@ -61,7 +60,7 @@ def make_sasl_broker(tmp_path):
     brokers = []
 
     def make(*settings):
-        brokers.append(AuthBroker(tmp_path / f"data{len(brokers)}", *settings))
+        brokers.append(PasswordBroker(tmp_path / f"data{len(brokers)}", *settings))
         return brokers[-1].start()
 
     yield make

@@ -7,9 +7,9 @@ import struct
 import subprocess
 import time
 
+from command_line import read_metrics
 from harness import BINARY, until
 from kafka import KafkaProducer
-from metrics_fixtures import read_metrics
 
 COUNT = 400
 GROWTH_KIB_MAX = 48 * 1024

@@ -14,7 +14,7 @@ from tls_fixtures import certificates  # noqa: F401
 PASSWORD = "first-secret"
 
 
-class Cluster:
+class OAuthCluster:
     def __init__(self, directory, certificates, issuer, controllers):  # noqa: F811
         self.controllers = controllers
         self.directory, self.issuer, self.trust = directory, issuer, str(certificates / "ca.pem")
@@ -87,7 +87,7 @@ martlet.admin.listener=
 def cluster(request, tmp_path, certificates):  # noqa: F811
     issuer = Issuer(tmp_path)
     issuer.lifetime = 20
-    cluster = Cluster(tmp_path, certificates, issuer, getattr(request, "param", "SASL_SSL"))
+    cluster = OAuthCluster(tmp_path, certificates, issuer, getattr(request, "param", "SASL_SSL"))
     yield cluster
     for process in cluster.processes:
         process.kill()

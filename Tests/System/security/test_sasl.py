@@ -8,14 +8,13 @@ import time
 import pytest
 from command_line import random_uuid, run_martlet
 from harness import BINARY, free_port, until
-from sasl_clients import Login, aiokafka, confluent, kafka_python, kcat, martlet, round_trips
-from sasl_fixtures import AuthBroker
+from sasl_clients import Login, PasswordBroker, aiokafka, confluent, kafka_python, kcat, martlet, round_trips
 from tls_fixtures import certificates  # noqa: F401
 
 
 @pytest.fixture
 def auth_broker(tmp_path):
-    broker = AuthBroker(tmp_path / "data")
+    broker = PasswordBroker(tmp_path / "data")
     yield broker.start()
     if broker.is_running():
         broker.kill()

@@ -6,12 +6,11 @@ import subprocess
 import threading
 
 import pytest
-from certificates_fixtures import sign
 from command_line import random_uuid
 from confluent_kafka import Consumer, KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from harness import BINARY, ROOT, free_port, until
-from tls_fixtures import certificates  # noqa: F401
+from tls_fixtures import certificates, sign  # noqa: F401
 
 NODES = (1, 2, 3)
 
@@ -29,7 +28,7 @@ def steps():
     return found
 
 
-class Cluster:
+class DocumentedCluster:
     """Three nodes with separate loopback addresses, which replace the documented host names."""
 
     def __init__(self, directory, certificates):  # noqa: F811
@@ -156,7 +155,7 @@ class Load:
 
 @pytest.fixture
 def secured(tmp_path, certificates):  # noqa: F811
-    cluster = Cluster(tmp_path, certificates)
+    cluster = DocumentedCluster(tmp_path, certificates)
     yield cluster
     for process in cluster.processes.values():
         process.kill()

@@ -21,7 +21,7 @@ from tls_fixtures import certificates  # noqa: F401
 VALUES = [b"%d" % number for number in range(300)]
 
 
-class Nodes:
+class TlsCluster:
     """Nodes with one-way and mutual TLS listeners for clients, and separate inter-broker and controller listeners."""
 
     def __init__(self, directory, certificates, count):  # noqa: F811
@@ -57,7 +57,7 @@ martlet.admin.listener=
 
 @pytest.fixture(scope="module", params=[1, 3], ids=["lone", "three"])
 def secured_nodes(request, tmp_path_factory, certificates):  # noqa: F811
-    created = Nodes(tmp_path_factory.mktemp("nodes"), certificates, request.param)
+    created = TlsCluster(tmp_path_factory.mktemp("nodes"), certificates, request.param)
     try:
         run_martlet("cluster", "health", "--wait", "1m", "-b", created.addresses["OPEN"], "-X", "security.protocol=SSL",
                     "-X", f"ssl.ca.location={certificates}/ca.pem", text=False)

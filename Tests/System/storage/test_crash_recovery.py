@@ -6,8 +6,8 @@ import time
 
 import confluent_kafka
 import confluent_kafka.admin
+from clients import read_all
 from harness import FULL
-from idempotence_fixtures import read_all
 
 ROUNDS = 200 if FULL else 8
 PRODUCERS = 4

@@ -18,7 +18,7 @@ from full_disk_fixtures import Writer, keys, make_topic
 from harness import free_port, run_as_root, until
 from quorum_fixtures import cluster, live, make_node  # noqa: F401
 from replication_fixtures import addresses, described, in_sync
-from service_fixtures import ServiceManager
+from service_manager import ServiceManager
 
 martlet = functools.partial(command_line.martlet, check=False, timeout=None)
 

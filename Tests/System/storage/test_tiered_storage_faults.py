@@ -11,9 +11,10 @@ import time
 
 import pytest
 from admin_listener import admin_port, send_request
-from bucket_faults_fixtures import fill, health
 from bucket_fixtures import (  # noqa: F401
     create,
+    fill,
+    health,
     key,
     wait_until_offloaded,
     make_tiered,

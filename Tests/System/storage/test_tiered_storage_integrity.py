@@ -6,8 +6,21 @@ backup.
 import time
 
 import pytest
-from bucket_faults_fixtures import fill, health
-from bucket_fixtures import QUICK, create, key, wait_until_offloaded, make_tiered, node, offset, read, restart, send, store  # noqa: F401
+from bucket_fixtures import (  # noqa: F401
+    QUICK,
+    create,
+    fill,
+    health,
+    key,
+    wait_until_offloaded,
+    make_tiered,
+    node,
+    offset,
+    read,
+    restart,
+    send,
+    store,
+)
 from command_line import martlet
 from harness import free_port, until
 from quorum_fixtures import cluster, make_node  # noqa: F401

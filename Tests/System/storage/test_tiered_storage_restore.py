@@ -6,8 +6,21 @@ import subprocess
 import time
 
 import pytest
-from bucket_faults_fixtures import fill, health
-from bucket_fixtures import commit, create, key, wait_until_offloaded, make_tiered, node, offset, read, restart, send, store  # noqa: F401
+from bucket_fixtures import (  # noqa: F401
+    commit,
+    create,
+    fill,
+    health,
+    key,
+    wait_until_offloaded,
+    make_tiered,
+    node,
+    offset,
+    read,
+    restart,
+    send,
+    store,
+)
 from command_line import martlet
 from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import AclBinding, AdminClient, ConfigResource

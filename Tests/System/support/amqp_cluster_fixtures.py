@@ -2,7 +2,7 @@
 import contextlib
 
 import pika
-from chaos_cluster import Cluster
+from chaos_cluster import LoopbackCluster
 from confluent_kafka.admin import AdminClient
 from harness import free_port, until
 from management import Api
@@ -14,7 +14,7 @@ def address(node):
     return pika.ConnectionParameters("127.0.0.1", node.amqp_port, heartbeat=0, socket_timeout=60, stack_timeout=90)
 
 
-class AmqpCluster(Cluster):
+class AmqpCluster(LoopbackCluster):
     def __init__(self, directory, has_links):
         super().__init__(directory, has_links)
         self.connections = []

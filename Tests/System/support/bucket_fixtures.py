@@ -129,3 +129,14 @@ def commit(consumer, position):
         return consumer.commit(offsets=[TopicPartition("t", 0, position)], asynchronous=False)
     except KafkaException:
         return None
+
+
+def health(node):
+    result = martlet(node, "cluster", "health", check=False)
+    return result.stdout + result.stderr
+
+
+def fill(node, count=400):
+    create(node, "t")
+    send(node, "t", range(count))
+    wait_until_offloaded(node, "t")

@@ -2,10 +2,9 @@
 import socket
 import threading
 
-from command_line import random_uuid, run_martlet
-from confluent_kafka.admin import AdminClient, NewTopic
+from command_line import random_uuid
 from harness import free_port
-from quorum_fixtures import Node
+from quorum_fixtures import Cluster, Node
 
 
 class Link:
@@ -75,7 +74,7 @@ def close(end):
     end.close()
 
 
-class Cluster:
+class LoopbackCluster(Cluster):
     """A cluster whose dedicated inter-broker and controller listeners advertise the addresses of proxies.
 
     A proxy keeps accepting connections when its node is down. Pass `has_links=False` to run without proxies.
@@ -87,7 +86,7 @@ class Cluster:
         self.links = [{name: Link(port[name]) for name in ("broker", "controller")} for port in ports] if has_links else []
         advertised_ports = [{name: link.port for name, link in links.items()} for links in self.links] or ports
         voters = ",".join(f"{n}@127.0.0.1:{advertised['controller']}" for n, advertised in enumerate(advertised_ports, 1))
-        self.nodes = []
+        nodes = []
         for number, (port, advertised) in enumerate(zip(ports, advertised_ports), 1):
             node = Node(number, directory, cluster, port["client"], port["controller"], controller_quorum_voters=voters)
             node.settings |= {
@@ -97,19 +96,8 @@ class Cluster:
                                         f"CONTROLLER://127.0.0.1:{advertised['controller']}",
                 "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT",
                 "inter.broker.listener.name": "INTERNAL"}
-            self.nodes.append(node)
-        self.servers = ",".join(node.address for node in self.nodes)
-
-    def start(self):
-        for node in self.nodes:
-            node.start()
-        self.settle()
-
-    def make(self, topic, partitions):
-        admin = AdminClient({"bootstrap.servers": self.servers})
-        created = admin.create_topics(
-            [NewTopic(topic, partitions, 3, config={"min.insync.replicas": "2"})], request_timeout=20)
-        created[topic].result(timeout=30)
+            nodes.append(node)
+        super().__init__(nodes)
 
     def cut(self, node):
         for link in self.links[node.number - 1].values():
@@ -119,15 +107,8 @@ class Cluster:
         for link in self.links[node.number - 1].values():
             link.heal()
 
-    def settle(self, seconds=90):
-        """Waits until the cluster is healthy."""
-        run_martlet("cluster", "health", "-b", self.servers, "--wait", f"{seconds}s", timeout=seconds + 60)
-
     def end(self):
-        for node in self.nodes:
-            if node.running():
-                node.process.kill()
-                node.process.wait(timeout=30)
+        super().end()
         for link in self.links:
             for one in link.values():
                 one.listener.close()

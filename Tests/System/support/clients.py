@@ -171,3 +171,24 @@ def expect(client, topic, count):
         else:
             assert (key, value, [tuple(h) for h in headers]) == record(index), index
     assert index == count - 1
+
+
+def read_all(address, topic, partitions):
+    """Returns the integer values of each partition, and checks that their offsets have no gaps."""
+    import confluent_kafka
+    reader = confluent_kafka.Consumer({
+        "bootstrap.servers": address, "group.id": "none", "enable.auto.commit": False,
+        "auto.offset.reset": "earliest", "enable.partition.eof": True, "fetch.wait.max.ms": 5})
+    reader.assign([confluent_kafka.TopicPartition(topic, p, 0) for p in range(partitions)])
+    records, ended = {p: [] for p in range(partitions)}, set()
+    while len(ended) < partitions:
+        message = reader.poll(30)
+        assert message is not None
+        if message.error():
+            assert message.error().code() == confluent_kafka.KafkaError._PARTITION_EOF, message.error()
+            ended.add(message.partition())
+        else:
+            assert message.offset() == len(records[message.partition()])
+            records[message.partition()].append(int(message.value()))
+    reader.close()
+    return records

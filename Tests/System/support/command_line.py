@@ -1,4 +1,5 @@
 """Runs `martlet` commands to completion."""
+import json
 import subprocess
 
 from harness import BINARY
@@ -30,3 +31,8 @@ def martlet(target, *args, **options):
 def random_uuid(check=True):
     """Returns a new cluster ID or directory ID."""
     return run_martlet("storage", "random-uuid", check=check, timeout=None).stdout.strip()
+
+
+def read_metrics(broker):
+    result = martlet(broker, "cluster", "metrics", "-o", "json", timeout=None)
+    return {row["name"]: row["value"] for row in json.loads(result.stdout)}

@@ -3,7 +3,7 @@ import json
 import threading
 import time
 
-from chaos_cluster import Cluster
+from chaos_cluster import LoopbackCluster
 from command_line import martlet
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -12,7 +12,7 @@ from harness import until
 
 def cluster(directory, settings=()):
     """Starts three nodes with the default timeouts, and creates a single-partition topic."""
-    created = Cluster(directory, has_links=False)
+    created = LoopbackCluster(directory, has_links=False)
     for node in created.nodes:
         del node.settings["broker.heartbeat.interval.ms"]
         node.settings.update(settings)

@@ -2,11 +2,10 @@
 import os
 import subprocess
 
-from command_line import random_uuid, run_martlet
-from confluent_kafka.admin import AdminClient, NewTopic
+from command_line import random_uuid
 from harness import BINARY, resume_process, pause, has_signal_handlers, until
 from network import Network, run
-from quorum_fixtures import SHORT_SESSION, Node
+from quorum_fixtures import SHORT_SESSION, Cluster, Node
 
 COUNT = 3
 DISK = 2 << 30
@@ -41,33 +40,18 @@ class HostNode(Node):
         resume_process(self.process)
 
 
-class NetworkCluster:
+class NetworkCluster(Cluster):
     def __init__(self, directory, **settings):
         self.network = Network(COUNT)
         cluster = random_uuid()
         voters = ",".join(f"{n}@{self.network.address(n)}:9093" for n in range(1, COUNT + 1))
-        self.nodes = [HostNode(n, directory, cluster, self.network, voters, **settings) for n in range(1, COUNT + 1)]
-        self.servers = ",".join(node.address for node in self.nodes)
+        super().__init__([HostNode(n, directory, cluster, self.network, voters, **settings) for n in range(1, COUNT + 1)])
         self.disk = directory / "disk"
         self.disk.mkdir()
         run("mount", "-t", "tmpfs", "-o", f"size={DISK}", "tmpfs", self.disk)
         self.small = self.nodes[-1]
         self.small.settings["log.dirs"] = self.disk / "data"
         self.small.command = self.network.at(COUNT, str(BINARY), "broker", *self.small.flags)
-
-    def node(self, number):
-        return self.nodes[number - 1]
-
-    def start(self):
-        for node in self.nodes:
-            node.start()
-        self.settle()
-
-    def make(self, topic, partitions):
-        admin = AdminClient({"bootstrap.servers": self.servers})
-        created = admin.create_topics(
-            [NewTopic(topic, partitions, COUNT, config={"min.insync.replicas": "2"})], request_timeout=20)
-        created[topic].result(timeout=30)
 
     def fill_disk(self, free):
         """Shrinks the tmpfs to its current usage plus `free` bytes. Filling it with a file would consume memory."""
@@ -83,15 +67,6 @@ class NetworkCluster:
 
     def restore_disk(self):
         run("mount", "-o", f"remount,size={DISK}", self.disk)
-
-    def settle(self, seconds=90):
-        """Waits until the cluster is healthy."""
-        run_martlet("cluster", "health", "-b", self.servers, "--wait", f"{seconds}s", timeout=seconds + 60)
-
-    def end(self):
-        for node in self.nodes:
-            if node.running():
-                node.kill()
 
     def unmount(self):
         run("umount", self.disk)

@@ -54,3 +54,8 @@ class WorkerProcess:
     def __exit__(self, *_):
         self.process.kill()
         self.process.wait()
+
+
+def waiting(node, *args):
+    result = martlet(node, "scheduled", "list", *args, "-o", "json", check=False)
+    return json.loads(result.stdout) if result.returncode == 0 else None

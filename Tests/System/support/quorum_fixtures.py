@@ -1,12 +1,12 @@
-"""Fixtures and helpers that test_quorum.py shares with other tests."""
+"""Cluster nodes, and the fixtures that start them."""
 import os
 import socket
 import subprocess
 
 import pytest
-from command_line import random_uuid
+from command_line import random_uuid, run_martlet
 from confluent_kafka.admin import AdminClient, NewTopic
-from harness import BINARY, free_port
+from harness import BINARY, free_port, until
 
 # For chaos tests, whose stalls and network partitions must outlast a broker session. They tolerate fencing at any moment.
 # Other tests keep the default session, so that a busy machine does not fence their brokers.
@@ -55,6 +55,42 @@ class Node:
         """Returns whether the node is the quorum leader, according to its latest log message about leadership."""
         messages = [line for line in self.log.read_text().splitlines() if "leads the quorum" in line]
         return bool(messages) and "no longer" not in messages[-1]
+
+
+class Cluster:
+    """Nodes that start and stop together. A subclass configures the nodes and the network between them."""
+
+    def __init__(self, nodes):
+        self.nodes = nodes
+        self.servers = ",".join(node.address for node in nodes)
+
+    def node(self, number):
+        return self.nodes[number - 1]
+
+    def start(self):
+        for node in self.nodes:
+            node.start()
+        self.settle()
+
+    def settle(self, seconds=90):
+        """Waits until the cluster is healthy."""
+        run_martlet("cluster", "health", "-b", self.servers, "--wait", f"{seconds}s", timeout=seconds + 60)
+
+    def make(self, topic, partitions):
+        """Creates a topic with three replicas."""
+        admin = AdminClient({"bootstrap.servers": self.servers})
+        created = admin.create_topics([NewTopic(topic, partitions, 3, config={"min.insync.replicas": "2"})], request_timeout=20)
+        created[topic].result(timeout=30)
+
+    def leader(self, topic):
+        """Returns the leader of a single-partition topic."""
+        admin = AdminClient({"bootstrap.servers": self.servers, "log_level": 0})
+        return self.node(until(lambda: admin.list_topics(topic, timeout=60).topics[topic].partitions.get(0)).leader)
+
+    def end(self):
+        for node in self.nodes:
+            if node.running():
+                node.kill()
 
 
 @pytest.fixture

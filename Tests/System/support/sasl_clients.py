@@ -15,6 +15,7 @@ from kafka import KafkaConsumer, KafkaProducer
 from kafka.net.sasl.oauth import AbstractTokenProvider
 
 VALUES = [b"%d" % number for number in range(100)]
+PLAIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="al=ice, secret" user_bob="b";'
 
 
 @dataclasses.dataclass
@@ -72,6 +73,21 @@ class SaslBroker(Broker):
         result = run_martlet("cluster", "metrics", "-b", self.address, timeout=60)
         found = [line for line in result.stdout.splitlines() if f" {name}" in line and all(label in line for label in labels)]
         return sum(float(line.split()[-1]) for line in found)
+
+
+class PasswordBroker(SaslBroker):
+    """A broker that accepts password authentication (PLAIN and SCRAM)."""
+
+    def __init__(self, directory, *settings):
+        super().__init__(
+            directory, "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
+            f"listener.name.clients.plain.sasl.jaas.config={PLAIN}", *settings)
+
+    def command(self, *args, user, password, mechanism="PLAIN", **options):
+        return self.run(*args, properties=Login(mechanism, user, password).properties(), **options)
+
+    def user(self, *args, **options):
+        return run_martlet("user", *args, "-b", self.address, check=False, timeout=60, **options)
 
 
 def confluent(address, topic, login, own=None):

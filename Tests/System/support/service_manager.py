@@ -1,4 +1,4 @@
-"""Fixtures and helpers that test_service.py shares with other tests."""
+"""A stand-in for systemd that receives a broker's service notifications."""
 import socket
 
 
