@@ -22,10 +22,9 @@ help: ## List the targets
 install: ## Install everything that the linters and both test levels need (Debian packages need root)
 	@Tools/scripts/install all
 
-.PHONY: install-libraries install-broker
+.PHONY: install-libraries
 install-libraries: toolchain ## Install the C libraries, after which plain `swift build` and `swift test` work
 	@Tools/scripts/install libraries
-install-broker: install-libraries
 
 .PHONY: toolchain
 toolchain:
