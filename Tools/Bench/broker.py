@@ -13,10 +13,10 @@ import tempfile
 import threading
 import time
 
-from measuring import BINARY, OTHER, API_VERSIONS_REQUEST, TOOLS, Server, free_port, rounds, run_load, server_kinds
+from measuring import API_VERSIONS_REQUEST, TOOLS, Metrics, Server, free_port, program_for, rounds, run_load, server_kinds
 
 
-def batches(kind, records, count, label):
+def batches(kind: str, records: int, count: int, label: str) -> Metrics:
     """Produces `count` batches of `records` 1,000-byte records, syncs them to disk, and fetches them.
 
     Fetching before the sync would include the cost of writeback, and reads of evicted pages could queue behind it.
@@ -37,7 +37,7 @@ def batches(kind, records, count, label):
     }
 
 
-def single_records(kind):
+def single_records(kind: str) -> Metrics:
     """Produces one 100-byte record per request on 10 connections with 5 in flight each, at full speed and at a fixed rate."""
     server = Server(kind, 1)
     server.load("produce", 10, 5, 1, 100, 20000, 0)
@@ -53,13 +53,13 @@ def single_records(kind):
     }
 
 
-def end_to_end(kind):
+def end_to_end(kind: str) -> Metrics:
     """Measures latency from a record's scheduled send time to its arrival at a waiting consumer, at 2,000 records/s."""
     server = Server(kind)
     server.load("e2e", 4000, 2000)
-    subprocess.run([program(kind), "topic", "delete", "bench", "-y", "-b", f"127.0.0.1:{server.port}"], check=True,
+    subprocess.run([program_for(kind), "topic", "delete", "bench", "-y", "-b", f"127.0.0.1:{server.port}"], check=True,
                    stdout=subprocess.DEVNULL)
-    subprocess.run([program(kind), "topic", "create", "bench", "--partitions", "1", "-b", f"127.0.0.1:{server.port}"],
+    subprocess.run([program_for(kind), "topic", "create", "bench", "--partitions", "1", "-b", f"127.0.0.1:{server.port}"],
                    check=True, stdout=subprocess.DEVNULL)
     metrics = server.load("e2e", 20000, 2000)
     server.end()
@@ -67,7 +67,7 @@ def end_to_end(kind):
             for name, key in [("p50", "p50"), ("p99", "p99"), ("p99.9", "p999")]}
 
 
-def connect(server, count):
+def connect(server: Server, count: int) -> tuple[float, float]:
     """Returns the memory (MiB) and CPU seconds used by `count` new connections that send one request each."""
     memory, cpu = server.memory()[0], server.cpu()
     connections = [socket.create_connection(("127.0.0.1", server.port)) for _ in range(count)]
@@ -81,14 +81,14 @@ def connect(server, count):
     return used
 
 
-def scale(kind):
+def scale(kind: str) -> Metrics:
     """Measures the cost of many connections, and of 1,000 partitions with 100 connections."""
     server = Server(kind)
     (_, cpu_1k), (memory_mib, cpu_10k) = connect(server, 1000), connect(server, 10000)
-    subprocess.run([program(kind), "topic", "create", "many", "--partitions", "1000", "-b", f"127.0.0.1:{server.port}"],
+    subprocess.run([program_for(kind), "topic", "create", "many", "--partitions", "1000", "-b", f"127.0.0.1:{server.port}"],
                    check=True, stdout=subprocess.DEVNULL)
     lines = b"".join(b"%d:%s\n" % (i, b"x" * 100) for i in range(200000))
-    subprocess.run([program(kind), "produce", "many", "-K", ":", "-b", f"127.0.0.1:{server.port}"], input=lines, check=True,
+    subprocess.run([program_for(kind), "produce", "many", "-K", ":", "-b", f"127.0.0.1:{server.port}"], input=lines, check=True,
                    stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     server.load("produce", 100, 1, 10, 100, 20000, 0)
     loaded = server.memory()[0]
@@ -98,14 +98,14 @@ def scale(kind):
             "1,000 partitions and 100 connections under load: VmRSS MiB": loaded}
 
 
-def p99_with_consumer(server, rate):
+def p99_with_consumer(server: Server, rate: int) -> float:
     """Returns the p99 latency of 1,000 small produce requests per second while a consumer repeatedly fetches 400 MB.
 
     `rate` limits the consumer in bytes per second; 0 means unlimited.
     """
     stop = threading.Event()
 
-    def read():
+    def read() -> None:
         while not stop.is_set():
             run_load("fetch", server.port, "bench", 1 << 20, 400_000_000, rate)
 
@@ -117,7 +117,7 @@ def p99_with_consumer(server, rate):
     return paced["p99"]
 
 
-def cached_reads(kind):
+def cached_reads(kind: str) -> Metrics:
     """Measures produce latency while a consumer reads from the page cache.
 
     The log is small enough to stay cached, and is synced first so that appends do not wait for writeback.
@@ -131,7 +131,7 @@ def cached_reads(kind):
     return metrics
 
 
-def forget(directory):
+def forget(directory: pathlib.Path) -> None:
     """Syncs the files in a directory and evicts them from the page cache."""
     subprocess.run(["sync"], check=True)
     for path in sorted(pathlib.Path(directory).rglob("*")):
@@ -140,7 +140,7 @@ def forget(directory):
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
-def cold_reads(kind):
+def cold_reads(kind: str) -> Metrics:
     """Measures produce latency while a consumer reads 2 GB that are not in the page cache."""
     server = Server(kind, 65, 65 * 32000 * 1000)
     server.load("produce", 4, 5, 65, 1000, 32000, 0)
@@ -158,14 +158,14 @@ def cold_reads(kind):
     return metrics
 
 
-def startup(kind):
+def startup(kind: str) -> Metrics:
     """Measures the time from process start to the first response and to the first acknowledged record."""
     metrics = {}
     directory = pathlib.Path(tempfile.mkdtemp(prefix="martlet-bench-"))
     for label in ["empty directory", "existing directory"]:
         port = free_port()
         started = time.monotonic()
-        process = subprocess.Popen([program(kind), "broker", "--set", f"listeners=PLAINTEXT://127.0.0.1:{port}",
+        process = subprocess.Popen([program_for(kind), "broker", "--set", f"listeners=PLAINTEXT://127.0.0.1:{port}",
                                     "--set", f"log.dirs={directory}"], stderr=subprocess.DEVNULL)
         while True:
             try:
@@ -176,7 +176,7 @@ def startup(kind):
             except OSError:
                 time.sleep(0.0002)
         metrics[f"start to first response, {label}: ms"] = (time.monotonic() - started) * 1000
-        subprocess.run([program(kind), "produce", "first", "-b", f"127.0.0.1:{port}",
+        subprocess.run([program_for(kind), "produce", "first", "-b", f"127.0.0.1:{port}",
                         "-X", "allow.auto.create.topics=true"], input=b"x\n", check=True,
                        stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         metrics[f"start to first acknowledged produce (including client startup), {label}: ms"] = (
@@ -189,7 +189,7 @@ def startup(kind):
     return metrics
 
 
-def librdkafka(kind):
+def librdkafka(kind: str) -> Metrics:
     """Uses librdkafka as an independent load generator: 1,000,000 records of 1,000 bytes."""
     server = Server(kind, 1, 1 << 30)
     before = server.cpu_with_flushers()
@@ -205,10 +205,6 @@ def librdkafka(kind):
     cpu = server.cpu_with_flushers() - before
     server.end()
     return {"librdkafka, 1 GB: CPU s/GB": cpu, "librdkafka, 1 GB: MB/s": 1000 / elapsed}
-
-
-def program(kind):
-    return OTHER if kind == "other" else BINARY
 
 
 PARTS = {

@@ -14,13 +14,14 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable, Iterator
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 from broker import forget
 from delays import row
-from measuring import ROOT, ROUNDS, TOOLS, cell, run_load
-from queues import Node
+from measuring import ROOT, ROUNDS, TOOLS, Metrics, StrPath, cell, run_load
+from queues import QueueBroker
 
 sys.path.append(str(ROOT / "Tests/System/support"))
 import stores  # noqa: E402
@@ -33,29 +34,34 @@ BATCH = 65_000
 CORES = sorted(os.sched_getaffinity(0))
 
 
+class TieredBroker(QueueBroker):
+    def __init__(self, store: stores.RealStore, directory: str, *settings: str) -> None:
+        super().__init__(directory, *store.settings, *settings)
+        self.store = store
+
+
 @contextlib.contextmanager
-def tiered(kind, *settings):
+def tiered(kind: str, *settings: str) -> Iterator[TieredBroker]:
     with tempfile.TemporaryDirectory() as directory:
         store = stores.RealStore(kind, pathlib.Path(directory) / "store")
         key = [f"rsm.config.storage.aws.{pair}" for pair in (f"access.key.id={stores.KEY}", f"secret.access.key={stores.SECRET}")]
-        node = Node(f"{directory}/data", *store.settings, *key, *settings)
+        node = TieredBroker(store, f"{directory}/data", *key, *settings)
         try:
             node.start()
-            node.store = store
             yield node
         finally:
             node.stop()
             store.close()
 
 
-def load(node, kind, topic, *arguments):
-    return run_load(kind, node.address.split(":")[1], topic, *arguments)
+def load(node: TieredBroker, kind: str, topic: str, *arguments: object) -> Metrics:
+    return run_load(kind, node.port, topic, *arguments)
 
 
 @contextlib.contextmanager
-def pinned(process, cores):
+def pinned(process: int, cores: list[int]) -> Iterator[None]:
     """Pins all current and future threads of a process to `cores`."""
-    def pin(allowed):
+    def pin(allowed: list[int]) -> None:
         subprocess.run(["taskset", "-apc", ",".join(map(str, allowed)), str(process)], check=True, stdout=subprocess.DEVNULL)
 
     pin(cores)
@@ -65,13 +71,13 @@ def pinned(process, cores):
         pin(CORES)
 
 
-def p99_with_consumer(node, topic):
+def p99_with_consumer(node: TieredBroker, topic: str) -> float:
     """Returns the p99 produce latency in microseconds while 1.2 GB of `topic` are read at 200 MB/s with a cold page cache."""
     node.stop()
     forget(pathlib.Path(node.directory).parent)
     node.start()
     load(node, "produce", "small", 1, 1, 65, 10, 100, 1000)
-    args = [TOOLS / "load", "fetch", node.address.split(":")[1], topic, "1048576", "1200000000", "200000000"]
+    args: list[StrPath] = [TOOLS / "load", "fetch", str(node.port), topic, "1048576", "1200000000", "200000000"]
     with pinned(node.store.process.pid, CORES[-1:]), pinned(node.process.pid, CORES[:-1]), pinned(os.getpid(), CORES[:-1]):
         reader = subprocess.Popen(["taskset", "-c", str(CORES[-1]), *args], stdout=subprocess.PIPE)
         paced = load(node, "produce", "small", 1, 1, 65, 10, 5000, 1000)
@@ -79,7 +85,7 @@ def p99_with_consumer(node, topic):
     return paced["p99"]
 
 
-def write(node):
+def write(node: TieredBroker) -> int:
     """Writes ten chunks, killing the broker after every second one. Returns the peak disk usage after a chunk, in MiB."""
     peak_mib = 0
     for chunk in range(10):
@@ -94,7 +100,7 @@ def write(node):
     return peak_mib
 
 
-def throughput(kind):
+def throughput(kind: str) -> None:
     with tiered(kind, "log.retention.check.interval.ms=1000") as node:
         node.command("topic", "create", "old", "-c", "remote.storage.enable=true", "-c", f"local.retention.bytes={256 << 20}")
         started = time.monotonic()
@@ -114,7 +120,7 @@ def throughput(kind):
         row(f"{kind}: produce alongside a reader at 200 MB/s from disk / from tiered storage: p99 us", f"{local} / {old}")
 
 
-def many_partitions(kind):
+def many_partitions(kind: str) -> None:
     with tiered(kind, "martlet.remote.roll.ms=60000") as node:
         settings = ["-c", "remote.storage.enable=true", "-c", "local.retention.ms=1", "--timeout", "300s"]
         node.command("topic", "create", "many", "--partitions", str(PARTITIONS), *settings)
@@ -130,7 +136,7 @@ def many_partitions(kind):
         node.start()
         consumer = Consumer({"bootstrap.servers": node.address, "group.id": "reader", "enable.auto.commit": False, "log_level": 0})
         consumer.assign([TopicPartition("many", partition, 0) for partition in range(PARTITIONS)])
-        read = set()
+        read: set[int | None] = set()
         while len(read) < PARTITIONS:
             read |= {message.partition() for message in consumer.consume(1000, 0.2) if message.error() is None}
         row(f"{kind}: start to first record from each of {PARTITIONS:,} tiered partitions: s",
@@ -139,7 +145,9 @@ def many_partitions(kind):
         consumer.close()
 
 
-PARTS = {
-    "bucket": lambda: [throughput(kind) for kind in KINDS],
-    "bucket-partitions": lambda: [many_partitions(kind) for kind in KINDS],
-}
+def for_each_store(benchmark: Callable[[str], None]) -> None:
+    for kind in KINDS:
+        benchmark(kind)
+
+
+PARTS = {"bucket": lambda: for_each_store(throughput), "bucket-partitions": lambda: for_each_store(many_partitions)}

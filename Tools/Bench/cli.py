@@ -16,7 +16,7 @@ import tempfile
 from collections.abc import Iterator
 
 import measuring
-from growth_case import Broker
+from growth_case import SingleLoopBroker
 
 DEFAULT_BYTES = 20_000_000
 CODECS = ("gzip", "snappy", "lz4", "zstd")
@@ -102,7 +102,7 @@ def modes(partitions: int, records: int) -> list[Mode]:
 class Runner:
     """Runs commands against one broker."""
 
-    def __init__(self, broker: Broker, directory: pathlib.Path) -> None:
+    def __init__(self, broker: SingleLoopBroker, directory: pathlib.Path) -> None:
         self.broker = broker
         self.directory = directory
         self.groups = (f"group-{number}" for number in itertools.count())
@@ -124,7 +124,7 @@ class Runner:
 
 def compare(directory: pathlib.Path, records: int, partitions: int) -> None:
     selected = [mode for mode in modes(partitions, records) if os.environ.get("ONLY", "") in mode.name]
-    with Broker(str(measuring.BINARY), "group.initial.rebalance.delay.ms=0") as broker:
+    with SingleLoopBroker(str(measuring.BINARY), "group.initial.rebalance.delay.ms=0") as broker:
         runner = Runner(broker, directory)
 
         def measure(mode: Mode) -> None:

@@ -8,25 +8,26 @@ import random
 import subprocess
 import tempfile
 import time
+from collections.abc import Iterable
 
 from confluent_kafka import Producer
 
-from measuring import BINARY
-from queues import Node
+from measuring import BINARY, StrPath
+from queues import QueueBroker
 
 BURST = int(os.environ.get("BURST", "1000000"))
 PENDING = int(os.environ.get("PENDING", "10000000"))
 
 
-def now():
+def now() -> int:
     return time.time_ns() // 1_000_000
 
 
-def row(text, value):
+def row(text: str, value: object) -> None:
     print(f"| {text} | {value} |", flush=True)
 
 
-def send(node, topic, due_times):
+def send(node: QueueBroker, topic: str, due_times: Iterable[int]) -> float:
     """Produces one delayed record per due time. Returns the rate in records per second."""
     node.command("topic", "create", topic, "-c", "message.timestamp.type=LogAppendTime")
     producer = Producer({"bootstrap.servers": node.address, "enable.idempotence": True, "linger.ms": 20, "log_level": 0,
@@ -41,24 +42,24 @@ def send(node, topic, due_times):
     return count / (time.monotonic() - started)
 
 
-def lateness(node, topic, count):
+def lateness(node: QueueBroker, topic: str, count: int) -> str:
     """Returns the median, p99, and maximum delivery lateness in milliseconds, formatted as a table cell."""
-    args = [BINARY, "consume", topic, "--offset", "start", "-n", str(count), "-f", "%T %s\\n", "-b", node.address]
+    args: list[StrPath] = [BINARY, "consume", topic, "--offset", "start", "-n", str(count), "-f", "%T %s\\n", "-b", node.address]
     lines = subprocess.run(args, check=True, stdout=subprocess.PIPE).stdout.splitlines()
     late = sorted(int(appended) - int(due) for appended, due in map(bytes.split, lines))
     assert len(late) == count and late[0] >= 0
     return f"{late[count // 2]:,} / {late[count * 99 // 100]:,} / {late[-1]:,}"
 
 
-def single_records(node, topic):
+def single_records(node: QueueBroker, topic: str) -> str:
     first = now() + 2000
     send(node, topic, range(first, first + 200 * 37, 37))
     return lateness(node, topic, 200)
 
 
-def measure():
+def measure() -> None:
     with tempfile.TemporaryDirectory() as directory:
-        node = Node(directory)
+        node = QueueBroker(directory)
         node.start()
         try:
             # Flush other processes' dirty pages, which would slow the broker's fsyncs.

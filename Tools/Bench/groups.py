@@ -12,9 +12,10 @@ import struct
 import subprocess
 import tempfile
 import time
+from collections.abc import Callable, Sequence
 
 import measuring
-from measuring import BINARY, ROUNDS, free_port, row
+from measuring import BINARY, ROUNDS, Server, row
 
 
 GROUPS = int(os.environ.get("GROUPS", "1000"))
@@ -26,14 +27,17 @@ CLASSIC_INTERVAL = 3
 OFFSETS_TOPIC_PARTITIONS = 50
 LOADING = 14
 
+# Pairs of a connection index and a frame, or a function that returns the current frame.
+Frames = Sequence[tuple[int, bytes | Callable[[], bytes]]]
+
 
 # Wire encoding
 
-def text(value):
+def text(value: str) -> bytes:
     return struct.pack(">h", len(value)) + value.encode()
 
 
-def uvarint(number):
+def uvarint(number: int) -> bytes:
     """An unsigned varint."""
     found = bytearray()
     while number > 127:
@@ -42,28 +46,28 @@ def uvarint(number):
     return bytes(found + bytes([number]))
 
 
-def compact(value):
+def compact(value: str | None) -> bytes:
     return b"\0" if value is None else uvarint(len(value) + 1) + value.encode()
 
 
-def frame(key, version, body, flexible=False):
+def frame(key: int, version: int, body: bytes, flexible: bool = False) -> bytes:
     head = struct.pack(">hhi", key, version, 7) + text("bench") + (b"\0" if flexible else b"")
     return struct.pack(">i", len(head) + len(body)) + head + body
 
 
 class Reader:
-    def __init__(self, data):
+    def __init__(self, data: bytes) -> None:
         self.data, self.at = data, 0
 
-    def take(self, count):
+    def take(self, count: int) -> bytes:
         self.at += count
         return self.data[self.at - count:self.at]
 
-    def number(self, form):
+    def number(self, form: str) -> int:
         size = struct.calcsize(">" + form)
-        return struct.unpack(">" + form, self.take(size))[0]
+        return int(struct.unpack(">" + form, self.take(size))[0])
 
-    def uvarint(self):
+    def uvarint(self) -> int:
         value = shift = 0
         while True:
             byte = self.take(1)[0]
@@ -72,33 +76,28 @@ class Reader:
             if byte < 128:
                 return value
 
-    def compact(self):
+    def compact(self) -> str | None:
         size = self.uvarint()
         return None if size == 0 else self.take(size - 1).decode()
 
-    def text(self):
+    def text(self) -> str:
         return self.take(self.number("h")).decode()
 
-    def bytes(self):
+    def sized_bytes(self) -> bytes:
         return self.take(self.number("i"))
 
 
 # The broker and connections to it
 
-class Broker:
-    def __init__(self, *settings):
+class GroupBroker(measuring.BrokerProcess):
+    def __init__(self, *settings: str) -> None:
         self.directory = tempfile.TemporaryDirectory(prefix="martlet-bench-")
-        self.port = free_port()
-        self.settings = settings
+        super().__init__(f"{self.directory.name}/data", *settings)
         self.start()
 
-    def start(self):
-        args = [BINARY, "broker", "--set", f"listeners=PLAINTEXT://127.0.0.1:{self.port}",
-                 "--set", f"log.dirs={self.directory.name}/data"]
-        for setting in self.settings:
-            args += ["--set", setting]
+    def start(self) -> None:
         self.started = time.monotonic()
-        self.process = subprocess.Popen(args, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.launch(stdout=subprocess.DEVNULL)
         while True:
             try:
                 socket.create_connection(("127.0.0.1", self.port)).close()
@@ -106,33 +105,31 @@ class Broker:
             except OSError:
                 time.sleep(0.001)
 
-    def cpu(self):
-        return measuring.used(self.process.pid)
-
-    def memory(self):
+    def memory(self) -> float:
         return measuring.resident(self.process.pid)[0]
 
-    def topic(self, name, partitions):
-        subprocess.run([BINARY, "topic", "create", name, "--partitions", str(partitions), "-b", f"127.0.0.1:{self.port}"],
+    def topic(self, name: str, partitions: int) -> None:
+        subprocess.run([BINARY, "topic", "create", name, "--partitions", str(partitions), "-b", self.address],
                        check=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
-    def stop(self):
+    def stop(self) -> None:
         self.process.terminate()
         assert self.process.wait(60) == 0
 
-    def end(self):
-        self.process.kill()
-        self.process.wait()
+    def end(self) -> None:
+        self.kill()
         self.directory.cleanup()
 
 
 class ConnectionPool:
     """Connections with in-order responses. `on_response(connection, body)` receives each without its length prefix."""
 
-    def __init__(self, broker, count):
+    def __init__(self, broker: GroupBroker | Server, count: int) -> None:
         self.selector = selectors.EpollSelector()
-        self.sockets, self.buffers, self.in_flight = [], [], 0
-        self.on_response = lambda connection, body: None
+        self.sockets: list[socket.socket] = []
+        self.buffers: list[bytes] = []
+        self.in_flight = 0
+        self.on_response: Callable[[int, bytes], object] = lambda connection, body: None
         for index in range(count):
             connection = socket.create_connection(("127.0.0.1", broker.port))
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -140,13 +137,13 @@ class ConnectionPool:
             self.sockets.append(connection)
             self.buffers.append(b"")
 
-    def send(self, connection, data):
+    def send(self, connection: int, data: bytes) -> None:
         self.in_flight += 1
         self.sockets[connection].sendall(data)
 
-    def poll(self, timeout):
+    def poll(self, timeout: float) -> None:
         for key, _ in self.selector.select(timeout):
-            buffer = self.buffers[key.data] + key.fileobj.recv(1 << 20)
+            buffer = self.buffers[key.data] + self.sockets[key.data].recv(1 << 20)
             at = 0
             while len(buffer) - at >= 4:
                 size = struct.unpack_from(">i", buffer, at)[0]
@@ -157,13 +154,13 @@ class ConnectionPool:
                 at += 4 + size
             self.buffers[key.data] = buffer[at:]
 
-    def drain(self):
+    def drain(self) -> None:
         while self.in_flight:
             self.poll(1)
 
-    def call(self, data):
+    def call(self, data: bytes) -> Reader:
         """Sends a request on the first connection and waits for the response."""
-        found = []
+        found: list[bytes] = []
         before, self.on_response = self.on_response, lambda _, body: found.append(body)
         self.send(0, data)
         while not found:
@@ -171,17 +168,17 @@ class ConnectionPool:
         self.on_response = before
         return Reader(found[0][4:])
 
-    def close(self):
+    def close(self) -> None:
         for connection in self.sockets:
             connection.close()
 
 
-def await_coordinator(pool, group):
+def await_coordinator(pool: ConnectionPool, group: str) -> None:
     while pool.call(frame(10, 0, text(group))).number("h") != 0:
         time.sleep(0.05)
 
 
-def await_coordinators(pool, count=GROUPS):
+def await_coordinators(pool: ConnectionPool, count: int = GROUPS) -> None:
     """Waits for all __consumer_offsets partitions to load, because a loading coordinator rejects group requests."""
     for group in range(count):
         await_coordinator(pool, f"g{group}")
@@ -189,7 +186,7 @@ def await_coordinators(pool, count=GROUPS):
             time.sleep(0.05)
 
 
-def describe_error(pool, group):
+def describe_error(pool: ConnectionPool, group: str) -> int:
     response = pool.call(frame(15, 0, struct.pack(">i", 1) + text(group)))
     response.number("i")
     return response.number("h")
@@ -198,12 +195,15 @@ def describe_error(pool, group):
 # Consumer protocol (KIP-848) members
 
 class Member:
-    def __init__(self, group, name):
+    def __init__(self, group: str, name: str) -> None:
         self.group, self.name = group, name
-        self.epoch, self.owned, self.listed, self.interval = 0, (), b"", None
+        self.epoch = 0
+        self.owned: list[int] = []
+        self.listed: bytes | None = b""
+        self.interval = 0.0
         self.encode()
 
-    def encode(self):
+    def encode(self) -> None:
         """Encodes the next heartbeat, including the owned partitions if they have not been reported yet."""
         reported = b"\0" if self.listed is None else (self.listed or b"\1")
         joining = self.epoch == 0
@@ -212,13 +212,17 @@ class Member:
             struct.pack(">i", 300000 if joining else -1), b"\2" + compact("t") if joining else b"\0", b"\0", reported, b"\0"]),
             flexible=True)
 
-    def apply(self, body):
+    def current_frame(self) -> bytes:
+        return self.frame
+
+    def apply(self, body: bytes) -> bool:
         """Applies a heartbeat response. Returns true if the member has a change to report."""
         response = Reader(body[5:])
         response.take(4)
         code = response.number("h")
         assert code == 0, (code, response.compact())
-        response.compact(), response.compact()
+        response.compact()
+        response.compact()
         epoch = response.number("i")
         self.interval = response.number("i") / 1000
         changed = response.number("b") == 1
@@ -239,7 +243,7 @@ class Member:
         return changed
 
 
-def paced(pool, frames, interval, seconds):
+def paced(pool: ConnectionPool, frames: Frames, interval: float, seconds: float) -> int:
     """Sends each frame once per interval, evenly spaced, for `seconds`. `frames` holds (connection, callable or bytes)."""
     gap = interval / len(frames)
     started = time.monotonic()
@@ -254,27 +258,27 @@ def paced(pool, frames, interval, seconds):
     return count
 
 
-def stable_groups(count):
+def stable_groups(count: int) -> tuple[GroupBroker, ConnectionPool, Frames, float]:
     """Creates `count` stable groups of 10. Returns the broker, connections, heartbeat frames, and heartbeat interval."""
-    broker = Broker("group.initial.rebalance.delay.ms=0")
+    broker = GroupBroker("group.initial.rebalance.delay.ms=0")
     broker.topic("t", 10)
     pool = ConnectionPool(broker, 10 * count)
     await_coordinators(pool, count)
     members = [Member(f"g{index % count}", f"member-{index}") for index in range(10 * count)]
     pool.on_response = lambda connection, body: members[connection].apply(body)
     # Heartbeat faster than the broker requests until every member has its target assignment.
-    paced(pool, [(index, lambda member=member: member.frame) for index, member in enumerate(members)], 3, 15)
+    paced(pool, [(index, member.current_frame) for index, member in enumerate(members)], 3, 15)
     settled = sum(len(member.owned) == 1 for member in members)
     assert settled == len(members), settled
     pool.on_response = lambda connection, body: assert_no_error(body[9:11])
     return broker, pool, [(index, member.frame) for index, member in enumerate(members)], members[0].interval
 
 
-def heartbeats_consumer():
+def heartbeats_consumer() -> None:
     compare_with_baseline("consumer protocol", *stable_groups(GROUPS))
 
 
-def growth():
+def growth() -> None:
     """Measures how CPU usage scales with ten times as many groups."""
     costs = []
     for count in (GROUPS // 10, GROUPS):
@@ -286,18 +290,18 @@ def growth():
     row(f"{GROUPS:,} groups: cost relative to a tenth as many", costs[1] / costs[0])
 
 
-def assert_no_error(code):
+def assert_no_error(code: bytes) -> None:
     assert code == b"\0\0", code
 
 
-def compare_with_baseline(label, broker, pool, frames, interval):
+def compare_with_baseline(label: str, broker: GroupBroker, pool: ConnectionPool, frames: Frames, interval: float) -> None:
     """Measures heartbeat CPU usage on the broker, then on the C baseline with the same frames and connection count."""
     label = f"{GROUPS} groups of 10, {label}, heartbeat every {interval:g} s, {len(pool.sockets)} connections"
     count = len(pool.sockets)
     broker_cpu, memory = cpu_percent(broker, pool, frames, interval), broker.memory()
     pool.close()
     broker.end()
-    baseline = measuring.Server("baseline-heartbeats")
+    baseline = Server("baseline-heartbeats")
     idle = ConnectionPool(baseline, count)
     row(f"{label}: % of a core", broker_cpu, cpu_percent(baseline, idle, frames, interval))
     row("after that: VmRSS MiB", memory)
@@ -305,7 +309,7 @@ def compare_with_baseline(label, broker, pool, frames, interval):
     baseline.end()
 
 
-def cpu_percent(server_kind, connections, frames, interval):
+def cpu_percent(server_kind: GroupBroker | Server, connections: ConnectionPool, frames: Frames, interval: float) -> list[float]:
     """Returns the CPU usage in each of ROUNDS rounds, as a percentage of one core."""
     used = []
     for _ in range(ROUNDS):
@@ -320,25 +324,26 @@ def cpu_percent(server_kind, connections, frames, interval):
 SUBSCRIPTION = struct.pack(">hi", 0, 1) + text("t") + struct.pack(">i", -1)
 
 
-def join(group):
+def join(group: str) -> bytes:
     return frame(11, 3, text(group) + struct.pack(">ii", 45000, 300000) + text("") + text("consumer") + struct.pack(">i", 1)
                  + text("range") + struct.pack(">i", len(SUBSCRIPTION)) + SUBSCRIPTION)
 
 
-def parse_join_response(body):
+def parse_join_response(body: bytes) -> tuple[int, str, list[str]]:
     response = Reader(body[8:])
     code, generation = response.number("h"), response.number("i")
     assert code == 0, code
-    response.text(), response.text()
+    response.text()
+    response.text()
     name = response.text()
     members = []
     for _ in range(response.number("i")):
         members.append(response.text())
-        response.bytes()
+        response.sized_bytes()
     return generation, name, members
 
 
-def sync(group, generation, name, members):
+def sync(group: str, generation: int, name: str, members: list[str]) -> bytes:
     body = text(group) + struct.pack(">i", generation) + text(name) + struct.pack(">i", len(members))
     for index, member in enumerate(members):
         assignment = struct.pack(">hi", 0, 1) + text("t") + struct.pack(">iii", 1, index, -1)
@@ -346,7 +351,8 @@ def sync(group, generation, name, members):
     return frame(14, 2, body)
 
 
-def join_classic_groups(broker, groups, members):
+def join_classic_groups(broker: GroupBroker, groups: int,
+                        members: int) -> tuple[ConnectionPool, dict[int, bytes], float, dict[str, float]]:
     """Joins and syncs `members` members in each classic group.
 
     Returns the connections, the heartbeat frames, the time the last JoinGroup was sent, and a dict with the times of the
@@ -354,10 +360,10 @@ def join_classic_groups(broker, groups, members):
     """
     pool = ConnectionPool(broker, groups * members)
     await_coordinators(pool)
-    state = {"first": None, "last": None, "synced": 0}
-    heartbeats = {}
+    state = {"first": 0.0, "last": 0.0, "synced": 0}
+    heartbeats: dict[int, bytes] = {}
 
-    def handle_response(connection, body):
+    def handle_response(connection: int, body: bytes) -> None:
         group = f"g{connection % groups}"
         if connection not in heartbeats:
             state["first"] = state["first"] or time.monotonic()
@@ -380,16 +386,16 @@ def join_classic_groups(broker, groups, members):
     return pool, heartbeats, sent, state
 
 
-def heartbeats_classic():
-    broker = Broker("group.initial.rebalance.delay.ms=3000")
+def heartbeats_classic() -> None:
+    broker = GroupBroker("group.initial.rebalance.delay.ms=3000")
     broker.topic("t", 10)
     pool, heartbeats, _, _ = join_classic_groups(broker, GROUPS, 10)
     pool.on_response = lambda connection, body: assert_no_error(body[8:10])
     compare_with_baseline("classic", broker, pool, sorted(heartbeats.items()), CLASSIC_INTERVAL)
 
 
-def one_group_classic():
-    broker = Broker("group.initial.rebalance.delay.ms=3000")
+def one_group_classic() -> None:
+    broker = GroupBroker("group.initial.rebalance.delay.ms=3000")
     broker.topic("t", MEMBERS)
     before = broker.cpu()
     pool, _, sent, state = join_classic_groups(broker, 1, MEMBERS)
@@ -401,9 +407,9 @@ def one_group_classic():
     broker.end()
 
 
-def one_group_consumer():
+def one_group_consumer() -> None:
     interval = 2.0
-    broker = Broker(f"group.consumer.heartbeat.interval.ms={int(interval * 1000)}",
+    broker = GroupBroker(f"group.consumer.heartbeat.interval.ms={int(interval * 1000)}",
                     "group.consumer.min.heartbeat.interval.ms=1000")
     broker.topic("t", MEMBERS)
     pool = ConnectionPool(broker, MEMBERS)
@@ -414,7 +420,7 @@ def one_group_consumer():
     before = broker.cpu()
     started = time.monotonic()
 
-    def handle_response(connection, body):
+    def handle_response(connection: int, body: bytes) -> None:
         waiting[connection] = False
         if members[connection].apply(body):
             # Acknowledge assigned or revoked partitions immediately, as real clients do.
@@ -444,22 +450,22 @@ def one_group_consumer():
 
 # Offset loading
 
-def java_hash(value):
+def java_hash(value: str) -> int:
     number = 0
     for character in value:
         number = (number * 31 + ord(character)) & 0xFFFFFFFF
     return abs(number - (1 << 32) if number >= 1 << 31 else number)
 
 
-def loading():
+def loading() -> None:
     partitions = 1000
     groups = OFFSETS // partitions
-    broker = Broker()
+    broker = GroupBroker()
     broker.topic("t", partitions)
     pool = ConnectionPool(broker, 1)
     await_coordinators(pool)
     offsets = b"".join(struct.pack(">iq", index, 1000 + index) + text("") for index in range(partitions))
-    rejected = []
+    rejected: list[int] = []
     pool.on_response = lambda _, body: rejected.append(1) if any(
         struct.unpack_from(">h", body, 4 + 4 + 3 + 4 + 4 + index * 6)[0] for index in range(partitions)) else None
     for index in range(groups):
@@ -471,7 +477,7 @@ def loading():
     assert not rejected, len(rejected)
     pool.close()
     broker.stop()
-    group_by_partition = {}
+    group_by_partition: dict[int, str] = {}
     for index in range(groups):
         group_by_partition.setdefault(java_hash(f"g{index}") % OFFSETS_TOPIC_PARTITIONS, f"g{index}")
     broker.start()

@@ -61,16 +61,12 @@ class Client(Peer):  # type: ignore[misc]
             raise RuntimeError(f"cannot produce to {topic}: error code {errors[0]}")
 
 
-class Broker:
+class SingleLoopBroker(measuring.BrokerProcess):
     """A single node with one event loop. Use it in a `with` statement."""
 
     def __init__(self, program: str, *settings: str, environment: Mapping[str, str] | None = None) -> None:
-        self.program = program
         self.directory = pathlib.Path(tempfile.mkdtemp(prefix="martlet-bench-"))
-        self.port: int = measuring.free_port()
-        self.address = f"127.0.0.1:{self.port}"
-        self.settings = [f"listeners=PLAINTEXT://{self.address}", f"log.dirs={self.directory}", "martlet.threads=1", *settings]
-        self.environment = {**os.environ, **(environment or {})}
+        super().__init__(self.directory, "martlet.threads=1", *settings, program=program, environment=environment)
         self.start()
 
     def __enter__(self) -> Self:
@@ -81,8 +77,7 @@ class Broker:
         shutil.rmtree(self.directory, ignore_errors=True)
 
     def start(self) -> None:
-        flags = [word for setting in self.settings for word in ("--set", setting)]
-        self.process = subprocess.Popen([self.program, "broker", *flags], stderr=subprocess.DEVNULL, env=self.environment)
+        self.launch()
         while self.process.poll() is None:
             try:
                 with socket.create_connection(("127.0.0.1", self.port)) as connection:
@@ -92,14 +87,6 @@ class Broker:
             except OSError:
                 time.sleep(0.002)
         raise RuntimeError(f"the broker exited with status {self.process.returncode}")
-
-    def stop(self) -> None:
-        self.process.terminate()
-        self.process.wait()
-
-    def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
 
     def client(self) -> Client:
         return Client(self.port)

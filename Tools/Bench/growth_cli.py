@@ -1,12 +1,12 @@
 """The growth cases of the producer, consumer and offset commands."""
-from growth_case import Broker, Case, record_batch
+from growth_case import Case, SingleLoopBroker, record_batch
 
 LINES = 100_000
 LAGGING_PARTITIONS = 100
 
 
 def produce_without_keys(program: str, partitions: int) -> dict[str, float]:
-    with Broker(program) as broker:
+    with SingleLoopBroker(program) as broker:
         broker.create_topics("lines", partitions=partitions)
         path = broker.directory / "input.txt"
         path.write_text("".join(f"GET /items/{number} 200 Mozilla/5.0 (X11; Linux x86_64)\n" for number in range(LINES)))
@@ -14,7 +14,7 @@ def produce_without_keys(program: str, partitions: int) -> dict[str, float]:
 
 
 def consume_partitions(program: str, partitions: int) -> dict[str, float]:
-    with Broker(program) as broker:
+    with SingleLoopBroker(program) as broker:
         broker.create_topics("lines", partitions=partitions)
         batch = record_batch([(b"key", b"GET /items 200 Mozilla/5.0 (X11; Linux x86_64)")] * (LINES // partitions))
         broker.client().produce("lines", dict.fromkeys(range(partitions), batch))
@@ -22,7 +22,7 @@ def consume_partitions(program: str, partitions: int) -> dict[str, float]:
 
 
 def lag_report(program: str, batch_kilobytes: int) -> dict[str, float]:
-    with Broker(program) as broker:
+    with SingleLoopBroker(program) as broker:
         broker.create_topics("events", partitions=LAGGING_PARTITIONS)
         batch = record_batch([(None, b"x" * 1000)] * batch_kilobytes)
         client = broker.client()

@@ -4,7 +4,7 @@ import types
 from collections.abc import Callable, Iterable
 
 import measuring
-from growth_case import Broker, Case, Client, record_batch
+from growth_case import Case, Client, SingleLoopBroker, record_batch
 
 # isort: split
 from bulk_amqp import BulkClient, message
@@ -17,7 +17,7 @@ BATCH = record_batch([(None, b"x" * 100)])
 TOPIC, CLUSTER, LITERAL, PREFIXED, WRITE, ALTER, CREATE, ALLOW = 2, 4, 3, 4, 4, 7, 5, 3
 
 
-def microseconds(broker: Broker, count: int, action: Callable[[int], object]) -> float:
+def microseconds(broker: SingleLoopBroker, count: int, action: Callable[[int], object]) -> float:
     """The broker's CPU time for each of `count` calls."""
     before = broker.cpu_seconds()
     for number in range(count):
@@ -38,7 +38,7 @@ def open_session(client: Client, partitions: int) -> int:
 
 def waiting_fetch(program: str, size: int) -> dict[str, float]:
     count = 1000
-    with Broker(program) as broker:
+    with SingleLoopBroker(program) as broker:
         broker.create_topics("t", partitions=size)
         reader, writer = broker.client(), broker.client()
         # The first write to a partition costs more.
@@ -50,7 +50,7 @@ def waiting_fetch(program: str, size: int) -> dict[str, float]:
 
 
 def idle_partitions(program: str, size: int) -> dict[str, float]:
-    with Broker(program) as broker:
+    with SingleLoopBroker(program) as broker:
         broker.create_topics("t", partitions=size)
         reader, writer = broker.client(), broker.client()
         session_id = open_session(reader, size)
@@ -76,7 +76,7 @@ def idle_partitions(program: str, size: int) -> dict[str, float]:
 
 
 def full_session_cache(program: str, size: int) -> dict[str, float]:
-    with Broker(program, f"max.incremental.fetch.session.cache.slots={size}") as broker:
+    with SingleLoopBroker(program, f"max.incremental.fetch.session.cache.slots={size}") as broker:
         broker.create_topics("t")
         client = broker.client()
         for _ in range(size):
@@ -86,7 +86,7 @@ def full_session_cache(program: str, size: int) -> dict[str, float]:
 
 def metadata(partitions_per_topic: int) -> Callable[[str, int], dict[str, float]]:
     def measure(program: str, size: int) -> dict[str, float]:
-        with Broker(program) as broker:
+        with SingleLoopBroker(program) as broker:
             names = [f"orders.region.service-{number:05}" for number in range(size // partitions_per_topic)]
             for start in range(0, len(names), 500):
                 broker.create_topics(*names[start:start + 500], partitions=partitions_per_topic)
@@ -104,7 +104,7 @@ def metadata(partitions_per_topic: int) -> Callable[[str, int], dict[str, float]
 
 def busy_workers(program: str, size: int) -> dict[str, float]:
     count, port = 1000, measuring.free_port()
-    with Broker(program, f"martlet.amqp.listeners=AMQP://127.0.0.1:{port}") as broker:
+    with SingleLoopBroker(program, f"martlet.amqp.listeners=AMQP://127.0.0.1:{port}") as broker:
         broker.create_topics("t")
         with BulkClient(types.SimpleNamespace(amqp_port=port)) as client:
             client.declare("jobs")
@@ -129,7 +129,7 @@ def acl(name: str, user: str = "ANONYMOUS", pattern: int = LITERAL, kind: int = 
 
 def many_acls(program: str, size: int) -> dict[str, float]:
     authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
-    with Broker(program, authorizer, "allow.everyone.if.no.acl.found=true") as broker:
+    with SingleLoopBroker(program, authorizer, "allow.everyone.if.no.acl.found=true") as broker:
         broker.create_topics("t")
         client = broker.client()
         # Half belong to the client, and half to as many other principals.
@@ -164,7 +164,7 @@ def many_quotas(program: str, size: int) -> dict[str, float]:
         client.socket.sendall(struct.pack(">i", len(frame)) + frame)
         client.read_response()
 
-    with Broker(program) as broker:
+    with SingleLoopBroker(program) as broker:
         broker.create_topics("t")
         client = broker.client()
         for start in range(0, size, 1000):

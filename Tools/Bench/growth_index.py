@@ -1,7 +1,7 @@
 """Costs that must not grow with stored data, segments or idle topics."""
 import time
 
-from growth_case import Broker, Case, record_batch
+from growth_case import Case, SingleLoopBroker, record_batch
 
 PARTITIONS = 4
 
@@ -9,7 +9,7 @@ PARTITIONS = 4
 def index_memory(program: str, megabytes: int) -> dict[str, float]:
     """Batches just above `index.interval.bytes` each get an index entry."""
     batch = record_batch([(None, b"x" * 4100)])
-    with Broker(program) as broker:
+    with SingleLoopBroker(program) as broker:
         broker.create_topics("t", partitions=16)
         client = broker.client()
         for _ in range(megabytes * 1_000_000 // (16 * len(batch))):
@@ -22,7 +22,7 @@ def index_memory(program: str, megabytes: int) -> dict[str, float]:
 
 def start_after_crash(program: str, megabytes: int) -> dict[str, float]:
     batch = record_batch([(None, b"x" * 1000)] * 500)
-    with Broker(program) as broker:
+    with SingleLoopBroker(program) as broker:
         broker.create_topics("t", partitions=PARTITIONS, settings=["durability=fsync"])
         client = broker.client()
         for _ in range(megabytes * 1_000_000 // (PARTITIONS * len(batch))):
@@ -36,7 +36,7 @@ def start_after_crash(program: str, megabytes: int) -> dict[str, float]:
 
 
 def idle_topics(program: str, topics: int) -> dict[str, float]:
-    with Broker(program) as broker:
+    with SingleLoopBroker(program) as broker:
         for first in range(0, topics, 250):
             broker.create_topics(*(f"orders.service-{index:05}" for index in range(first, first + 250)))
         # The checkpoints list the new topics after one interval.
@@ -48,7 +48,7 @@ def idle_topics(program: str, topics: int) -> dict[str, float]:
 
 
 def synced_append(program: str, segments: int) -> dict[str, float]:
-    with Broker(program) as broker:
+    with SingleLoopBroker(program) as broker:
         broker.create_topics("t", settings=["segment.ms=3600000", "retention.ms=-1"])
         client = broker.client()
         first = int(time.time() * 1000) - (segments + 1) * 3_600_001

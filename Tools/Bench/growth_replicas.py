@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Iterator
 
 import measuring
-from growth_case import Broker, Case, record_batch
+from growth_case import Case, SingleLoopBroker, record_batch
 
 sys.path.insert(0, str(measuring.ROOT / "Tests/System/support"))
 from cost_fixtures import array, text  # noqa: E402
@@ -35,18 +35,18 @@ def wait(condition: Callable[[], bool]) -> None:
         time.sleep(0.05)
 
 
-def create_topics(broker: Broker, count: int, replicas: int) -> None:
+def create_topics(broker: SingleLoopBroker, count: int, replicas: int) -> None:
     """Creates single-partition topics in one request."""
     topics = (text(f"t{number}") + struct.pack(">ihii", 1, replicas, 0, 0) for number in range(count))
     broker.client().send_request(CREATE_TOPICS, 2, array(*topics) + struct.pack(">ib", 120_000, 0))
 
 
-def has_logs(broker: Broker, count: int) -> bool:
+def has_logs(broker: SingleLoopBroker, count: int) -> bool:
     return all((broker.directory / f"t{number}-0" / f"{0:020}.log").exists() for number in reversed(range(count)))
 
 
 def topic_creation(program: str, count: int) -> dict[str, float]:
-    with faulty_disk() as disk, Broker(program, environment=disk.environment) as broker:
+    with faulty_disk() as disk, SingleLoopBroker(program, environment=disk.environment) as broker:
         syncs = disk.syncs
         create_topics(broker, count, replicas=1)
         wait(lambda: has_logs(broker, count))
@@ -64,8 +64,8 @@ def empty_node(program: str, count: int) -> dict[str, float]:
         flags = [word for setting in [*settings, f"log.dirs={directory}"] for word in ("--set", setting)]
         controller = subprocess.Popen([program, "broker", *flags], stderr=subprocess.DEVNULL)
         try:
-            with Broker(program, *common, "process.roles=broker", "node.id=2") as peer, \
-                    Broker(program, *common, "process.roles=broker", "node.id=3", environment=disk.environment) as broker:
+            with SingleLoopBroker(program, *common, "process.roles=broker", "node.id=2") as peer, \
+                    SingleLoopBroker(program, *common, "process.roles=broker", "node.id=3", environment=disk.environment) as broker:
                 create_topics(peer, count, replicas=2)
                 wait(lambda: has_logs(broker, count))
                 broker.stop()
@@ -81,7 +81,7 @@ def empty_node(program: str, count: int) -> dict[str, float]:
 
 def cold_readers(program: str, count: int) -> dict[str, float]:
     """Measures requests that need the thread pool while reads hang. A build that makes them wait reports the timeout."""
-    with faulty_disk() as disk, Broker(program, environment=disk.environment) as broker:
+    with faulty_disk() as disk, SingleLoopBroker(program, environment=disk.environment) as broker:
         broker.create_topics("cold", partitions=count)
         broker.create_topics("live", settings=["compression.type=gzip"])
         broker.client().produce("cold", dict.fromkeys(range(count), record_batch([(None, b"x" * 1000)])))

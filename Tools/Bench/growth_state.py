@@ -3,7 +3,7 @@ import struct
 import time
 from collections.abc import Callable
 
-from growth_case import PRODUCE, Broker, Case, Client, record_batch
+from growth_case import PRODUCE, Case, Client, SingleLoopBroker, record_batch
 
 # growth_case adds the directory of these modules to the search path.
 from cost_fixtures import array, data, text  # isort: skip
@@ -33,7 +33,7 @@ def pipeline(client: Client, key: int, version: int, bodies: list[bytes]) -> Non
             client.read_response()
 
 
-def microseconds(broker: Broker, count: int, action: Callable[[], object]) -> float:
+def microseconds(broker: SingleLoopBroker, count: int, action: Callable[[], object]) -> float:
     """The broker's CPU time for one call of `action`."""
     before = broker.cpu_seconds()
     for _ in range(count):
@@ -41,7 +41,7 @@ def microseconds(broker: Broker, count: int, action: Callable[[], object]) -> fl
     return (broker.cpu_seconds() - before) / count * 1e6
 
 
-def longest_wait(broker: Broker, seconds: float) -> float:
+def longest_wait(broker: SingleLoopBroker, seconds: float) -> float:
     """The slowest of many trivial requests, in milliseconds. Time in which the broker did not run is left out."""
     client, longest, deadline = broker.client(), 0.0, time.monotonic() + seconds
     while (start := time.monotonic()) < deadline:
@@ -53,7 +53,8 @@ def longest_wait(broker: Broker, seconds: float) -> float:
 
 
 def short_lived_producers(program: str, count: int) -> dict[str, float]:
-    with Broker(program, f"martlet.memory.budget.bytes={32 << 20}", "producer.id.expiration.check.interval.ms=500") as broker:
+    with SingleLoopBroker(program, f"martlet.memory.budget.bytes={32 << 20}",
+                          "producer.id.expiration.check.interval.ms=500") as broker:
         broker.create_topics("t", partitions=50)
         client, before = broker.client(), broker.anonymous_mib()
         for producer in range(count):
@@ -65,7 +66,7 @@ def short_lived_producers(program: str, count: int) -> dict[str, float]:
         return costs | {"MiB after a crash": broker.anonymous_mib() - before}
 
 
-def compact(broker: Broker, partitions: int, batches: Callable[[int], list[bytes]]) -> tuple[float, int]:
+def compact(broker: SingleLoopBroker, partitions: int, batches: Callable[[int], list[bytes]]) -> tuple[float, int]:
     """Returns the CPU seconds and written bytes for compacting the batches, which `batches` makes for a timestamp."""
     broker.create_topics("c", partitions=partitions, settings=["segment.ms=1000"])
     client, now = broker.client(), int(time.time() * 1000)
@@ -86,7 +87,7 @@ def compact(broker: Broker, partitions: int, batches: Callable[[int], list[bytes
 
 
 def compaction_beside_partitions(program: str, count: int) -> dict[str, float]:
-    with Broker(program, "log.cleaner.backoff.ms=500") as broker:
+    with SingleLoopBroker(program, "log.cleaner.backoff.ms=500") as broker:
         broker.create_topics("other", partitions=count)
         records = [(b"key%d" % (number % 10), b"x" * 100) for number in range(500)]
         cpu, written = compact(broker, 40, lambda timestamp: [record_batch(records, timestamp=timestamp)])
@@ -98,7 +99,7 @@ def compaction_of_keys(program: str, count: int) -> dict[str, float]:
         return 2 * [record_batch([(b"%d" % key, b"x") for key in range(start, start + 5000)], timestamp=timestamp)
                     for start in range(0, count, 5000)]
 
-    with Broker(program, "log.cleaner.backoff.ms=100") as broker:
+    with SingleLoopBroker(program, "log.cleaner.backoff.ms=100") as broker:
         return {"CPU µs per key": compact(broker, 1, batches)[0] / count * 1e6}
 
 
@@ -117,7 +118,7 @@ def open_transactions(client: Client, count: int) -> None:
 
 
 def transactions_in_a_partition(program: str, count: int) -> dict[str, float]:
-    with Broker(program, "transaction.partition.verification.enable=false", *ONE_COORDINATOR) as broker:
+    with SingleLoopBroker(program, "transaction.partition.verification.enable=false", *ONE_COORDINATOR) as broker:
         broker.create_topics("t")
         client, batch = broker.client(), record_batch(VALUE)
         open_transactions(client, count)
@@ -144,7 +145,7 @@ def find_coordinator(client: Client, kind: int) -> None:
 
 
 def groups_with_offsets(program: str, count: int) -> dict[str, float]:
-    with Broker(program, "offsets.retention.check.interval.ms=2000", *ONE_COORDINATOR) as broker:
+    with SingleLoopBroker(program, "offsets.retention.check.interval.ms=2000", *ONE_COORDINATOR) as broker:
         broker.create_topics("t", partitions=20)
         broker.create_topics("unused")
         client = broker.client()
@@ -160,7 +161,7 @@ def groups_with_offsets(program: str, count: int) -> dict[str, float]:
 
 
 def transactional_ids(program: str, count: int) -> dict[str, float]:
-    with Broker(program, "transaction.remove.expired.transaction.cleanup.interval.ms=2000", *ONE_COORDINATOR) as broker:
+    with SingleLoopBroker(program, "transaction.remove.expired.transaction.cleanup.interval.ms=2000", *ONE_COORDINATOR) as broker:
         client = broker.client()
         requests = [text(f"id-{number}") + struct.pack(">i", 60_000) for number in range(count)]
         find_coordinator(client, 1)
@@ -184,7 +185,7 @@ def share_heartbeats(program: str, count: int) -> dict[str, float]:
         epochs[member], = struct.unpack_from(">i", response, 9 + len(member))
         return True
 
-    with Broker(program, "group.share.max.size=1000", *ONE_COORDINATOR) as broker:
+    with SingleLoopBroker(program, "group.share.max.size=1000", *ONE_COORDINATOR) as broker:
         broker.create_topics("t", partitions=count)
         client, members = broker.client(), [f"member-{number}" for number in range(count)]
         epochs: dict[str, int] = {}

@@ -15,7 +15,7 @@ import uuid
 import measuring
 from amqp_frames import Connection, frame, method, shortstr
 from measuring import ROUNDS, cell, free_port, run_load
-from replication import Cluster, martlet
+from replication import BenchCluster, martlet
 
 IDLE = int(os.environ.get("IDLE", "10000"))
 IDLE_QUEUES = int(os.environ.get("IDLE_QUEUES", "2000"))
@@ -34,7 +34,7 @@ def declare(queue: str, waits: bool = True) -> bytes:
 class MeasuredCluster:
     def __init__(self, idle_partitions: int, idle_queues: int) -> None:
         self.idle_partitions = idle_partitions
-        self.cluster = Cluster("martlet", 1 << 26, lambda: {"martlet.amqp.listeners": f"AMQP://127.0.0.1:{free_port()}"})
+        self.cluster = BenchCluster("martlet", 1 << 26, lambda: {"martlet.amqp.listeners": f"AMQP://127.0.0.1:{free_port()}"})
         self.idle_queues = idle_queues
         self.results: dict[str, list[float]] = {}
         self.end_offset = 0
@@ -53,8 +53,8 @@ class MeasuredCluster:
         martlet("cluster", "health", "--wait", "5m", "-b", address)
         self.port = self.leader_port("busy")
 
-    def leader_port(self, topic: str) -> str:
-        return str(self.cluster.nodes[self.cluster.replicas(topic)[0] - 1].address.split(":")[1])
+    def leader_port(self, topic: str) -> int:
+        return int(self.cluster.nodes[self.cluster.replicas(topic)[0] - 1].address.split(":")[1])
 
     def cpu_seconds(self) -> float:
         """Reads the scheduler's counters, because the load uses only a few clock ticks."""
@@ -68,7 +68,7 @@ class MeasuredCluster:
         before = self.cpu_seconds()
         report = run_load(kind, self.port, "busy", *arguments, **ACKS_ALL)
         assert not report["refused"], json.dumps(report)
-        self.end_offset += report["requests"]
+        self.end_offset += int(report["requests"])
         self.record(f"{name}: p50 ms", report["p50"] / 1000)
         self.record(f"{name}: p99 ms", report["p99"] / 1000)
         self.record(f"{name}: CPU µs per record", (self.cpu_seconds() - before) / report["requests"] * 1e6)

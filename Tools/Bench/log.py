@@ -13,9 +13,10 @@ import tempfile
 import threading
 import time
 import urllib.request
+from collections.abc import Mapping
 
 import measuring as bench
-from measuring import row
+from measuring import Metrics, row
 
 sys.path.insert(0, str(bench.ROOT / "Tests/System/support"))
 from disk_faults import FaultyDisk  # noqa: E402
@@ -26,24 +27,19 @@ RECORDS = 64
 DELAY_US = 5000
 
 
-class Node:
-    """A broker whose data directory persists across restarts."""
+class TimedBroker(bench.BrokerProcess):
+    """A broker that reports how long its startup, shutdown and commands take."""
 
-    def __init__(self, environment=None, log_directories=1):
+    def __init__(self, environment: Mapping[str, str] | None = None, log_directories: int = 1) -> None:
         self.directory = pathlib.Path(tempfile.mkdtemp(prefix="martlet-bench-"))
-        self.log_directories = ",".join(str(self.directory / f"data{number or ''}") for number in range(log_directories))
-        self.environment = {**os.environ, **(environment or {})}
-        self.port, self.admin = bench.free_port(), bench.free_port()
-        self.process = None
+        log_dirs = ",".join(str(self.directory / f"data{number or ''}") for number in range(log_directories))
+        self.admin = bench.free_port()
+        super().__init__(log_dirs, f"martlet.admin.listener=http://127.0.0.1:{self.admin}", environment=environment)
 
-    def start(self):
+    def start(self) -> tuple[float, float]:
         """Starts the broker. Returns the wall-clock and CPU seconds until its first response."""
         started = time.monotonic()
-        self.process = subprocess.Popen(
-            [bench.BINARY, "broker", "--set", f"listeners=PLAINTEXT://127.0.0.1:{self.port}",
-             "--set", f"log.dirs={self.log_directories}",
-             "--set", f"martlet.admin.listener=http://127.0.0.1:{self.admin}"], stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL, env=self.environment)
+        self.launch(stdout=subprocess.DEVNULL)
         while True:
             try:
                 with socket.create_connection(("127.0.0.1", self.port)) as connection:
@@ -53,49 +49,44 @@ class Node:
             except OSError:
                 time.sleep(0.001)
 
-    cpu = bench.Server.cpu
-    memory = bench.Server.memory
+    def memory(self) -> tuple[float, float]:
+        return bench.resident(self.process.pid)
 
-    def command(self, *arguments, **options):
+    def command(self, *arguments: str, input: bytes | None = None) -> float:
         """Runs a `martlet` command and returns its duration in seconds."""
         started = time.monotonic()
-        subprocess.run([bench.BINARY, *arguments, "-b", f"127.0.0.1:{self.port}"], check=True, stderr=subprocess.DEVNULL, **options)
+        subprocess.run([bench.BINARY, *arguments, "-b", self.address], check=True, stderr=subprocess.DEVNULL, input=input)
         return time.monotonic() - started
 
-    def create(self, name, partitions, *configuration):
+    def create(self, name: str, partitions: int, *configuration: str) -> float:
         extra = [part for pair in configuration for part in ("-c", pair)]
         return self.command("topic", "create", name, "--partitions", str(partitions), "--timeout", "60s", *extra)
 
-    def load(self, *arguments):
+    def load(self, topic: str, *arguments: object) -> Metrics:
         before = self.cpu()
-        return {**bench.run_load("produce", self.port, *arguments), "cpu": self.cpu() - before}
+        return {**bench.run_load("produce", self.port, topic, *arguments), "cpu": self.cpu() - before}
 
-    def stop(self):
+    def timed_stop(self) -> float:
         started = time.monotonic()
-        self.process.terminate()
-        self.process.wait()
+        self.stop()
         return time.monotonic() - started
 
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
-
-    def remove(self):
+    def remove(self) -> None:
         if self.process.poll() is None:
             self.kill()
         shutil.rmtree(self.directory, ignore_errors=True)
 
 
-def many_partitions():
+def many_partitions() -> None:
     """Measures memory usage and startup time with PARTITIONS partitions of one record each."""
-    node = Node()
+    node = TimedBroker()
     node.start()
     started = time.monotonic()
     node.create("t", PARTITIONS)
     row(f"{PARTITIONS:,} partitions: created, s", time.monotonic() - started)
     node.load("t", 4, 5, 1, 100, PARTITIONS, 0, PARTITIONS)
     row(f"{PARTITIONS:,} partitions, each written to: VmRSS MiB", node.memory()[0])
-    row(f"{PARTITIONS:,} partitions: graceful shutdown, s", node.stop())
+    row(f"{PARTITIONS:,} partitions: graceful shutdown, s", node.timed_stop())
     clean, killed = [], []
     for _ in range(3):
         clean.append(node.start()[0])
@@ -110,17 +101,18 @@ def many_partitions():
     node.remove()
 
 
-def partition_lifecycle(count, log_directories=1):
+def partition_lifecycle(count: int, log_directories: int = 1) -> tuple[list[float], float]:
     """Times topic creation, shutdown, startup, and topic deletion with `count` partitions, in seconds.
 
     Also returns the worst latency of a small produce to another topic during the creation.
     """
-    node = Node(log_directories=log_directories)
+    node = TimedBroker(log_directories=log_directories)
     node.start()
     node.create("other", 1)
-    latencies, is_done = [], threading.Event()
+    latencies: list[float] = []
+    is_done = threading.Event()
 
-    def produce():
+    def produce() -> None:
         while not is_done.is_set():
             latencies.append(node.command("produce", "other", input=b"x\n"))
 
@@ -129,12 +121,12 @@ def partition_lifecycle(count, log_directories=1):
     created = node.create("t", count)
     is_done.set()
     producer.join()
-    times = [created, node.stop(), node.start()[0], node.command("topic", "delete", "t", "--yes")]
+    times = [created, node.timed_stop(), node.start()[0], node.command("topic", "delete", "t", "--yes")]
     node.remove()
     return times, max(latencies)
 
 
-def lifecycle_growth():
+def lifecycle_growth() -> None:
     """Measures the effect of ten times as many partitions, and of a second log directory."""
     (few, _), (many, wait), (two_directories, _) = (
         partition_lifecycle(*arguments) for arguments in [(PARTITIONS // 10,), (PARTITIONS,), (PARTITIONS, 2)])
@@ -146,23 +138,23 @@ def lifecycle_growth():
     row("slowest concurrent produce command to another topic, ms", wait * 1000)
 
 
-def scrapes():
+def scrapes() -> None:
     """Times the metrics endpoints with PARTITIONS partitions, and their effect on 1,000 small produce requests per second."""
-    node = Node()
+    node = TimedBroker()
     node.start()
     for name, partitions in (("t", PARTITIONS), ("own", 1)):
         node.create(name, partitions)
-    endpoints = {path: [] for path in ("/metrics", "/metrics/kafka")}
+    endpoints: dict[str, list[float]] = {path: [] for path in ("/metrics", "/metrics/kafka")}
     is_done = threading.Event()
 
-    def scrape():
+    def scrape() -> None:
         while not is_done.wait(1):
             for path, times in endpoints.items():
                 started = time.monotonic()
                 urllib.request.urlopen(f"http://127.0.0.1:{node.admin}{path}").read()
                 times.append((time.monotonic() - started) * 1000)
 
-    def produce():
+    def produce() -> float:
         return bench.run_load("produce", node.port, "own", 1, 1, 1, 100, 10000, 1000)["p99"] / 1000
 
     alone = [produce()]
@@ -179,7 +171,7 @@ def scrapes():
     node.remove()
 
 
-def large_records(kind):
+def large_records(kind: str) -> Metrics:
     """Compares the CPU cost of producing the same volume as 1 MB and as 10 MB records."""
     costs = {}
     for size in (1, 10):
@@ -192,12 +184,12 @@ def large_records(kind):
     return costs
 
 
-def spread(partitions):
+def spread(partitions: int) -> list[float]:
     """Returns the CPU seconds per GB of the C baseline and the broker for 64 KiB batches spread over `partitions`."""
     directory = pathlib.Path(tempfile.mkdtemp(prefix="martlet-bench-"))
     port = bench.free_port()
     baseline = subprocess.Popen([bench.TOOLS / "baseline", str(port), directory / "log", str(RECORDS), str(partitions)])
-    node = Node()
+    node = TimedBroker()
     node.start()
     node.create("bench", partitions)
     costs = []
@@ -221,7 +213,7 @@ def spread(partitions):
     return costs
 
 
-def round_robin():
+def round_robin() -> None:
     """Compares 64 KiB batches spread over many partitions with a C baseline that writes to the same number of files."""
     one, many = [], []
     for _ in range(bench.ROUNDS):
@@ -233,10 +225,10 @@ def round_robin():
     row(f"64 KiB batches to {PARTITIONS:,} partitions: CPU s/GB", broker_many, baseline_many)
 
 
-def group_commit():
+def group_commit() -> None:
     """Measures throughput with durability=fsync on a slow disk, for 1 and for 64 producers."""
     scratch = pathlib.Path(tempfile.mkdtemp(prefix="martlet-bench-"))
-    node = Node()
+    node = TimedBroker()
     disk = FaultyDisk(scratch, node.directory)
     node.environment.update(disk.environment)
     node.start()
@@ -256,14 +248,14 @@ def group_commit():
     shutil.rmtree(scratch, ignore_errors=True)
 
 
-def recovery():
+def recovery() -> None:
     """Measures how fast the broker validates an unsynced segment after kill -9, with the file in the page cache."""
-    node = Node()
+    node = TimedBroker()
     node.start()
     node.create("t", 1)
     written = node.load("t", 4, 4, RECORDS, 1000, 16000, 0)["bytes"]
     node.kill()
-    empty = Node()
+    empty = TimedBroker()
     costs = []
     for _ in range(3):
         idle = empty.start()[1]

@@ -15,6 +15,13 @@ import statistics
 import subprocess
 import tempfile
 import time
+from collections.abc import Callable, Mapping, Sequence
+
+StrPath = str | pathlib.Path
+# Measured values by name: a load generator's report, or one round of a benchmark.
+Metrics = dict[str, float]
+# A single value, or one value per round.
+Values = float | Sequence[float]
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 TOOLS = ROOT / ".build/bench"
@@ -31,7 +38,7 @@ API_VERSIONS_REQUEST = bytes.fromhex("0000000e00120000000000010004") + b"load"
 TICK = os.sysconf("SC_CLK_TCK")
 
 
-def build_tools():
+def build_tools() -> None:
     TOOLS.mkdir(parents=True, exist_ok=True)
     tls = ["-lssl", "-lcrypto"]
     for name, source, flags in [("baseline", "baseline", []), ("baseline-tls", "baseline", ["-DWITH_TLS", *tls]),
@@ -43,19 +50,19 @@ def build_tools():
                         "-lpthread", *flags], check=True)
 
 
-def build():
+def build() -> None:
     build_tools()
     if "MARTLET_BINARY" not in os.environ:
         subprocess.run(["make", "build"], cwd=ROOT, check=True, stdout=subprocess.DEVNULL)
 
 
-def free_port():
+def free_port() -> int:
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
+        return int(probe.getsockname()[1])
 
 
-def settle(size):
+def settle(size: int) -> None:
     """Gives every run the same starting state: no dirty pages, and `size` bytes of free memory ready for use.
 
     In a virtual machine, first touching memory that the host has not yet backed, or has reclaimed, costs seconds per GB.
@@ -70,16 +77,16 @@ def settle(size):
         os.fsync(file.fileno())
 
 
-def used(process):
+def used(process: int) -> float:
     """Returns the CPU seconds that the process has used."""
     fields = pathlib.Path(f"/proc/{process}/stat").read_text().rsplit(")", 1)[1].split()
     return (int(fields[11]) + int(fields[12])) / TICK
 
 
-FLUSHER_SECONDS = {}
+FLUSHER_SECONDS: dict[str, float] = {}
 
 
-def flush():
+def flush() -> float:
     """Writes all dirty pages to disk, and returns the CPU seconds of the machine's flusher and journal threads.
 
     Flushers run on the kernel's unbound workers, which exit when idle, so each one's last reading is remembered. The result
@@ -95,33 +102,45 @@ def flush():
     return sum(FLUSHER_SECONDS.values())
 
 
-def resident(process):
+def resident(process: int) -> tuple[float, float]:
     """Returns the resident and anonymous memory of the process in MiB."""
     lines = pathlib.Path(f"/proc/{process}/status").read_text().splitlines()
     found = {line.split(":")[0]: int(line.split()[1]) for line in lines if line.startswith(("VmRSS", "RssAnon"))}
     return found["VmRSS"] / 1024, found["RssAnon"] / 1024
 
 
-def run_load(kind, port, topic, *arguments, **variables):
+def run_load(kind: str, port: int, topic: str, *arguments: object, **variables: str) -> Metrics:
     """Runs the load generator and returns its JSON report. `variables` are added to its environment."""
-    args = [TOOLS / "load", kind, str(port), topic, *map(str, arguments)]
-    return json.loads(subprocess.run(args, stdout=subprocess.PIPE, check=True, timeout=600, env=os.environ | variables).stdout)
+    args: list[StrPath] = [TOOLS / "load", kind, str(port), topic, *map(str, arguments)]
+    result = subprocess.run(args, stdout=subprocess.PIPE, check=True, timeout=600, env=os.environ | variables)
+    report: Metrics = json.loads(result.stdout)
+    return report
 
 
-def server_kinds():
+def server_kinds() -> list[str]:
     """Returns the servers to compare in benchmarks that have a C baseline."""
     return ["baseline", "other", "martlet"] if OTHER else ["baseline", "martlet"]
+
+
+def program_for(kind: str) -> StrPath:
+    """Returns the Martlet binary to run for a server kind."""
+    if kind != "other":
+        return BINARY
+    assert OTHER, "set OTHER to the path of the binary to compare against"
+    return OTHER
 
 
 class Server:
     """A C baseline server, or a broker with one topic, running in its own temporary directory."""
 
-    def __init__(self, kind, records=1, size=1 << 28, key=None, settings=()):
+    def __init__(self, kind: str, records: int = 1, size: int = 1 << 28, key: StrPath | None = None,
+                 settings: Sequence[str] = ()) -> None:
         """`size` is the number of bytes this run will write. `key`, a file with a private key and certificate, enables TLS."""
         settle(size)
         self.directory = pathlib.Path(tempfile.mkdtemp(prefix="martlet-bench-"))
         self.port = free_port()
-        program = OTHER if kind == "other" else BINARY
+        program = program_for(kind)
+        command: list[StrPath]
         if kind == "baseline":
             command = [TOOLS / ("baseline-tls" if key else "baseline"), str(self.port), self.directory / "log", str(records)]
         elif kind == "baseline-heartbeats":
@@ -142,37 +161,67 @@ class Server:
             subprocess.run([program, "topic", "create", "bench", "--partitions", "1", "--replication-factor", "1",
                             "-b", f"127.0.0.1:{self.port}", *tls_options], check=True, capture_output=True)
 
-    def cpu(self):
+    def cpu(self) -> float:
         return used(self.process.pid)
 
-    def cpu_with_flushers(self):
+    def cpu_with_flushers(self) -> float:
         return flush() + self.cpu()
 
-    def memory(self):
+    def memory(self) -> tuple[float, float]:
         return resident(self.process.pid)
 
-    def load(self, *arguments, **variables):
+    def load(self, kind: str, *arguments: object, **variables: str) -> Metrics:
         before = self.cpu()
-        result = run_load(arguments[0], self.port, "bench", *arguments[1:], **variables)
+        result = run_load(kind, self.port, "bench", *arguments, **variables)
         return {**result, "cpu": self.cpu() - before}
 
-    def produce(self, *arguments, **variables):
+    def produce(self, *arguments: object, **variables: str) -> Metrics:
         """Runs a produce load. Unlike with `load`, its CPU time includes writing the records to disk."""
         before = self.cpu_with_flushers()
         return {**self.load("produce", *arguments, **variables), "cpu": self.cpu_with_flushers() - before}
 
-    def end(self):
+    def end(self) -> None:
         self.process.kill()
         self.process.wait()
         shutil.rmtree(self.directory, ignore_errors=True)
 
 
-def rounds(run_once, kinds=("martlet",), seconds=PART_SECONDS):
+class BrokerProcess:
+    """A single broker that can be restarted on the same port and log directories. Subclasses decide when it is ready."""
+
+    def __init__(self, log_dirs: StrPath, *settings: str, program: StrPath = BINARY,
+                 environment: Mapping[str, str] | None = None) -> None:
+        self.program = program
+        self.port = free_port()
+        self.address = f"127.0.0.1:{self.port}"
+        self.settings = [f"listeners=PLAINTEXT://{self.address}", f"log.dirs={log_dirs}", *settings]
+        self.environment = {**os.environ, **(environment or {})}
+
+    def launch(self, stdout: int | None = None, stderr: int = subprocess.DEVNULL) -> None:
+        """Starts the process without waiting for it to listen."""
+        flags = [word for setting in self.settings for word in ("--set", setting)]
+        self.process = subprocess.Popen([self.program, "broker", *flags], stdout=stdout, stderr=stderr, env=self.environment)
+
+    def cpu(self) -> float:
+        return used(self.process.pid)
+
+    def stop(self) -> None:
+        self.process.terminate()
+        self.process.wait()
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+
+def rounds(run_once: Callable[[str], Mapping[str, float]], kinds: Sequence[str] = ("martlet",),
+           seconds: float = PART_SECONDS) -> None:
     """Calls `run_once(kind)` for each kind alternately, for ROUNDS rounds or until the time budget, `seconds`, is spent.
 
     Prints one row for each metric that `run_once` returns.
     """
-    results, started, count = {kind: {} for kind in kinds}, time.monotonic(), 0
+    results: dict[str, dict[str, list[float]]] = {kind: {} for kind in kinds}
+    started, count = time.monotonic(), 0
     while count == 0 or (count < ROUNDS and (time.monotonic() - started) / count * (count + 1) <= seconds):
         for kind in kinds:
             for key, value in run_once(kind).items():
@@ -182,7 +231,7 @@ def rounds(run_once, kinds=("martlet",), seconds=PART_SECONDS):
         row(key, values, **{kind: found.get(key) for kind, found in results.items() if kind != kinds[-1]})
 
 
-def head():
+def head() -> None:
     """Prints the machine description and the table header that all benchmarks share."""
     model = next((line.split(":")[1].strip() for line in open("/proc/cpuinfo") if line.startswith("model name")), "")
     print(f"{os.cpu_count()} cores ({model}), Linux {platform.release()}; medians (lowest to highest) of up to {ROUNDS} rounds.\n")
@@ -191,22 +240,25 @@ def head():
     print(f"| {' | '.join(columns)} |\n| --- |{' ---: |' * (len(columns) - 1)}", flush=True)
 
 
-def number(value):
+def number(value: float) -> str:
     return f"{value:,.0f}" if value >= 100 else f"{value:.1f}" if value >= 10 else f"{value:.2f}"
 
 
-def cell(values):
+def cell(values: Sequence[float]) -> str:
     if not values:
         return ""
     median = number(statistics.median(values))
     return median if len(values) == 1 else f"{median} ({number(min(values))} to {number(max(values))})"
 
 
-def row(metric, martlet, baseline=None, other=None):
+def row(metric: str, martlet: Values, baseline: Values | None = None, other: Values | None = None) -> None:
     """Prints a table row. Each server's argument is a single value or a list with one value per round."""
-    martlet, baseline, other = ([side] if isinstance(side, (int, float)) else side for side in (martlet, baseline, other))
+    def values(side: Values | None) -> Sequence[float]:
+        return [side] if isinstance(side, (int, float)) else side or []
 
-    def ratio(side):
+    martlet, baseline, other = values(martlet), values(baseline), values(other)
+
+    def ratio(side: Sequence[float]) -> str:
         return f"{statistics.median(martlet) / statistics.median(side):.2f}" if side and statistics.median(side) else ""
 
     cells = [metric, cell(baseline), cell(other), cell(martlet), ratio(baseline), ratio(other)]

@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable, Iterator
 
 from measuring import ROUNDS, Server, cell, run_load, used
-from replication import Cluster, martlet
+from replication import BenchCluster, martlet
 
 SCALE = float(os.environ.get("SCALE", "1"))
 RECORDS = 64
@@ -71,7 +71,7 @@ def produce_and_await_copy(port: int, copy_directory: pathlib.Path) -> int:
 def copy_cost(is_mirror: bool) -> Results:
     """Measures the broker that copies from node 1 of a cluster: a mirroring broker, or node 2 as a follower."""
     with contextlib.ExitStack() as stack:
-        cluster = Cluster("martlet", DISK_BYTES, KAFKA_ONLY.copy)
+        cluster = BenchCluster("martlet", DISK_BYTES, KAFKA_ONLY.copy)
         stack.callback(cluster.end)
         leader, follower, _ = cluster.nodes
         martlet("topic", "create", "busy", "--replica-assignment", "1" if is_mirror else "1:2", "-b", cluster.address)

@@ -53,7 +53,7 @@ def ack(tag: int, is_multiple: bool = False) -> bytes:
     return bytes(method(60, 80, struct.pack(">QB", tag, is_multiple)))
 
 
-class Node:
+class ConnectedBroker:
     """A running broker and one client connection with publisher confirms."""
 
     def __init__(self, pid: int, port: int) -> None:
@@ -112,9 +112,9 @@ class Node:
 
 
 @contextlib.contextmanager
-def running_node() -> Iterator[Node]:
+def running_node() -> Iterator[ConnectedBroker]:
     with running("Martlet") as broker:
-        node = Node(broker.pids[0], broker.port)
+        node = ConnectedBroker(broker.pids[0], broker.port)
         with node.client.socket:
             yield node
 

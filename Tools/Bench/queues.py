@@ -11,46 +11,44 @@ import time
 
 from confluent_kafka import Producer, ShareConsumer
 
-from measuring import BINARY, free_port
+from measuring import BINARY, BrokerProcess
 
 QUEUES = int(os.environ.get("QUEUES", "10000"))
 MESSAGES = int(os.environ.get("MESSAGES", "1000000"))
 NAMES = [f"queue.q{number}" for number in range(QUEUES)]
 
 
-class Node:
-    def __init__(self, directory, *settings):
-        self.directory, self.address = directory, f"127.0.0.1:{free_port()}"
-        self.flags = [word for setting in settings for word in ("--set", setting)]
+class QueueBroker(BrokerProcess):
+    """A broker that is ready once it logs that it has started."""
 
-    def start(self, queue=None):
+    def __init__(self, directory: str, *settings: str) -> None:
+        super().__init__(directory, *settings)
+        self.directory = directory
+
+    def start(self, queue: str | None = None) -> float:
         """Starts the broker. Returns the seconds until it is ready and `queue`, if given, responds."""
         started = time.monotonic()
-        args = [BINARY, "broker", "--set", f"listeners=PLAINTEXT://{self.address}", "--set", f"log.dirs={self.directory}"]
-        self.process = subprocess.Popen(args + self.flags, stderr=subprocess.PIPE, text=True)
-        while "started" not in (line := self.process.stderr.readline()):
+        self.launch(stderr=subprocess.PIPE)
+        assert self.process.stderr
+        while b"started" not in (line := self.process.stderr.readline()):
             assert line, "the broker exited"
         subprocess.Popen(["cat"], stdin=self.process.stderr, stdout=subprocess.DEVNULL)
         if queue:
             self.command("queue", "describe", queue)
         return time.monotonic() - started
 
-    def stop(self):
-        self.process.terminate()
-        self.process.wait()
-
-    def command(self, *args):
+    def command(self, *args: str) -> str:
         return subprocess.run([BINARY, *args, "-q", "-b", self.address], check=True, stdout=subprocess.PIPE, text=True).stdout
 
-    def memory(self, field="VmRSS"):
+    def memory(self, field: str = "VmRSS") -> float:
         with open(f"/proc/{self.process.pid}/status") as status:
             return next(int(line.split()[1]) for line in status if line.startswith(field)) / 1024
 
-    def disk(self):
+    def disk(self) -> int:
         return int(subprocess.run(["du", "-sm", self.directory], capture_output=True, text=True).stdout.split()[0])
 
 
-def fill_and_drain(node, names):
+def fill_and_drain(node: QueueBroker, names: list[str]) -> int:
     """Fills and drains the queues. One share group consumes all of them, so a single process is enough."""
     producer = Producer({"bootstrap.servers": node.address, "linger.ms": 100, "log_level": 0})
     for part in range(0, len(names), 100):
@@ -69,12 +67,12 @@ def fill_and_drain(node, names):
     return peak_disk
 
 
-def measure():
-    def row(text, value):
+def measure() -> None:
+    def row(text: str, value: float) -> None:
         print(f"| {text} | {value:,.1f} |", flush=True)
 
     with tempfile.TemporaryDirectory() as directory:
-        node = Node(directory)
+        node = QueueBroker(directory)
         node.start()
         try:
             started = time.monotonic()
@@ -82,7 +80,10 @@ def measure():
             node.command("queue", "create", *NAMES[QUEUES // 2:])
             row(f"seconds to declare {QUEUES:,} queues", time.monotonic() - started)
             row("MiB of memory after that", node.memory())
-            starts = [node.stop() or node.start(NAMES[-1]) for _ in range(3)]
+            starts = []
+            for _ in range(3):
+                node.stop()
+                starts.append(node.start(NAMES[-1]))
             row("seconds to start with them, median of three", statistics.median(starts))
             time.sleep(5)
             row("MiB of memory, all idle", node.memory())

@@ -17,6 +17,8 @@ import sys
 import tempfile
 import threading
 import time
+from collections.abc import Callable, Iterable
+from typing import Any
 
 import celery
 import pika
@@ -56,25 +58,27 @@ rabbitmqctl set_parameter shovel copy '{{"src-uri": "amqp://", "src-queue": "in"
 """
 
 
-def until(condition, description, seconds=600):
+def until(condition: Callable[[], object], description: str, seconds: float = 600) -> None:
     deadline = time.monotonic() + seconds
     while not condition():
         assert time.monotonic() < deadline, f"timed out after {seconds} s waiting until: {description}"
         time.sleep(0.2)
 
 
-def is_listening(port):
+def is_listening(port: int) -> bool:
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-def documented_commands(name):
+def documented_commands(name: str) -> str:
     page = (ROOT / "Docs/guides/migrate-from-rabbitmq.md").read_text()
-    return re.search(rf"```sh migration-{name}\n(.*?)```", page, re.DOTALL)[1]
+    block = re.search(rf"```sh migration-{name}\n(.*?)```", page, re.DOTALL)
+    assert block, f"the guide has no block named migration-{name}"
+    return block[1]
 
 
 class Migration:
-    def __init__(self, directory, stack):
+    def __init__(self, directory: pathlib.Path, stack: contextlib.ExitStack) -> None:
         self.directory, self.stack = directory, stack
         first = int(os.environ.get("RABBITMQ_PORT", "0"))
         self.old_port, distribution, self.epmd_port = range(first, first + 3) if first else [free_port() for _ in range(3)]
@@ -97,31 +101,31 @@ class Migration:
                         f" --set martlet.amqp.listeners=AMQP://127.0.0.1:{self.new_port}"
                         " --set martlet.management.listener= --set martlet.admin.listener=")
 
-    def start(self, name, command):
+    def start(self, name: str, command: str) -> subprocess.Popen[bytes]:
         """Starts a background process. It and its children are killed when the script exits."""
         with open(self.directory / f"{name}.log", "w") as log:
             process = subprocess.Popen(["bash", "-c", command], cwd=self.directory, env=self.variables, stdout=log, stderr=log,
                                        stdin=subprocess.DEVNULL, start_new_session=True)
 
-        def end():
+        def end() -> None:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             process.wait()
         self.stack.callback(end)
         return process
 
-    def run(self, commands):
+    def run(self, commands: str) -> None:
         subprocess.run(["bash", "-euxo", "pipefail", "-c", commands], cwd=self.directory, env=self.variables, check=True,
                        stdin=subprocess.DEVNULL, timeout=900)
 
-    def queues(self):
+    def queues(self) -> dict[str, Any]:
         text = subprocess.check_output([BINARY, "queue", "list", "-p", "shop", "-o", "json"], env=self.variables)
         return {queue["name"]: queue for queue in json.loads(text)}
 
-    def done(self):
+    def done(self) -> list[list[str]]:
         return [line.split() for line in (self.directory / "done.txt").read_text().splitlines()]
 
-    def start_rabbitmq(self):
+    def start_rabbitmq(self) -> None:
         # Start epmd explicitly. Erlang would otherwise start it as a daemon that outlives this script.
         self.start("epmd", "epmd")
         until(lambda: is_listening(self.epmd_port), "epmd listens", 30)
@@ -139,7 +143,7 @@ class Migration:
                 channel.basic_publish("", "failed", str(number), pika.BasicProperties(delivery_mode=2))
 
 
-def publish(url, numbers, stop=None):
+def publish(url: str, numbers: Iterable[int], stop: threading.Event | None = None) -> None:
     """Publishes jobs. If `stop` is given, publishes at a steady rate until that event is set."""
     with celery.Celery(broker=url, set_as_current=False) as application:
         application.conf.update(task_default_queue="jobs", broker_transport_options={"confirm_publish": True})
@@ -149,7 +153,7 @@ def publish(url, numbers, stop=None):
                 return
 
 
-def migrate(migration):
+def migrate(migration: Migration) -> None:
     migration.start_rabbitmq()
     old_worker = migration.start("old-worker", 'celery -A shop --broker "$OLD" worker --hostname old@%h')
     publish(migration.old, range(JOBS // 2))
@@ -186,7 +190,7 @@ def migrate(migration):
     assert (queues["invoices"]["type"], queues["events"]["type"]) == ("quorum", "stream")
 
 
-def main():
+def main() -> None:
     if "RABBITMQ" not in os.environ:
         sys.exit(__doc__)
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as name, contextlib.ExitStack() as stack:

@@ -15,10 +15,11 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable
 
 import confluent_kafka
 import measuring
-from measuring import Server, free_port, rounds, server_kinds, used
+from measuring import Metrics, Server, free_port, rounds, server_kinds, used
 
 sys.path.insert(0, str(measuring.ROOT / "Tests/System/support"))
 from quorum_fixtures import Node  # noqa: E402
@@ -30,24 +31,26 @@ LIBRDKAFKA_RECORDS = 500_000
 RATE = 5000
 
 
-class BenchNode(Node):
+class BenchNode(Node):  # type: ignore[misc]
     """A cluster node that runs the binary under test."""
 
-    def start(self):
+    program: measuring.StrPath
+
+    def start(self) -> None:
         self.process = subprocess.Popen([self.program, "broker", *self.flags], stderr=subprocess.DEVNULL, stdin=subprocess.DEVNULL)
 
 
-def martlet(*args):
+def martlet(*args: str) -> str:
     result = subprocess.run([str(measuring.BINARY), *args], capture_output=True, text=True)
     if result.returncode:
         sys.exit(f"martlet {' '.join(args)}: {result.stdout}{result.stderr}")
     return result.stdout
 
 
-class Cluster:
+class BenchCluster:
     """A three-node cluster that takes the place of `measuring.Server` as the load target."""
 
-    def __init__(self, kind, size, node_settings=dict):
+    def __init__(self, kind: str, size: int, node_settings: Callable[[], dict[str, str]] = dict) -> None:
         """`node_settings` returns additional settings. It is called once for each node."""
         measuring.settle(size)
         self.temp_directory = tempfile.TemporaryDirectory(prefix="martlet-bench-")
@@ -61,46 +64,46 @@ class Cluster:
                 "listener.security.protocol.map", "log.dirs", "controller.quorum.voters"}
         for node in self.nodes:
             node.settings = {key: value for key, value in node.settings.items() if key in keep} | node_settings()
-            node.program = measuring.OTHER if kind == "other" else measuring.BINARY
+            node.program = measuring.program_for(kind)
             node.start()
         self.address = ",".join(node.address for node in self.nodes)
         martlet("cluster", "health", "--wait", "60s", "--brokers", str(len(self.nodes)), "-b", self.address)
 
-    def create_topic(self, topic, replicas):
+    def create_topic(self, topic: str, replicas: int) -> None:
         settings = ["-c", "min.insync.replicas=2"] if replicas > 1 else []
         martlet("topic", "create", topic, "--partitions", "1", "--replication-factor", str(replicas), *settings,
                 "-b", self.address)
 
-    def replicas(self, topic):
+    def replicas(self, topic: str) -> list[int]:
         """Returns the partition's replicas, leader first."""
         partition = json.loads(martlet("topic", "describe", topic, "-o", "json", "-b", self.address))[0]["partitions"][0]
         return [partition["leader"]] + [broker for broker in partition["replicas"] if broker != partition["leader"]]
 
-    def cpu(self):
+    def cpu(self) -> float:
         return sum(used(node.process.pid) for node in self.nodes)
 
     @staticmethod
-    def disk_bytes():
+    def disk_bytes() -> int:
         """Returns the total bytes that this machine has read from and written to disk."""
         counts = dict(line.split() for line in pathlib.Path("/proc/vmstat").read_text().splitlines())
         return (int(counts["pgpgin"]) + int(counts["pgpgout"])) * 1024
 
-    def load(self, topic, *arguments):
+    def load(self, topic: str, *arguments: object) -> Metrics:
         before = measuring.flush() + self.cpu()
         leader = self.nodes[self.replicas(topic)[0] - 1]
-        result = measuring.run_load("produce", leader.address.split(":")[1], topic, *arguments, LOAD_ACKS="-1")
+        result = measuring.run_load("produce", int(leader.address.split(":")[1]), topic, *arguments, LOAD_ACKS="-1")
         # Wait for the followers to catch up, so that their remaining work is included.
         martlet("cluster", "health", "--wait", "60s", "-b", self.address)
         result["cpu"] = measuring.flush() + self.cpu() - before
         return result
 
-    def end(self):
+    def end(self) -> None:
         for node in self.nodes:
             node.kill()
         self.temp_directory.cleanup()
 
 
-def single_broker(kind):
+def single_broker(kind: str) -> Metrics:
     """Runs the same load against a single broker."""
     server = Server(kind, RECORDS, BATCHES * RECORDS * 1100)
     server.load("produce", 1, 1, RECORDS, 1000, max(1, BATCHES // 20), 0)
@@ -109,25 +112,26 @@ def single_broker(kind):
     return stats
 
 
-def three_baselines():
+def three_baselines() -> Metrics:
     servers = [Server("baseline", RECORDS, 3 * BATCHES * RECORDS * 1100 if index == 0 else 0) for index in range(3)]
 
-    def cpu():
+    def cpu() -> float:
         return measuring.flush() + sum(server.cpu() for server in servers)
 
     before = cpu()
     with concurrent.futures.ThreadPoolExecutor(3) as pool:
         loads = list(pool.map(lambda server: server.load("produce", 4, 5, RECORDS, 1000, BATCHES, 0), servers))
-    stats = max(loads, key=lambda load: load["seconds"]) | {"cpu": cpu() - before}
+    slowest: Metrics = max(loads, key=lambda load: load["seconds"])
+    stats = slowest | {"cpu": cpu() - before}
     for server in servers:
         server.end()
     return stats
 
 
-def replicated(kind):
+def replicated(kind: str) -> Metrics:
     if kind == "baseline":
         return three_baselines()
-    cluster = Cluster(kind, 0)
+    cluster = BenchCluster(kind, 0)
     cluster.create_topic("t", 3)
     cluster.load("t", 1, 1, RECORDS, 1000, max(1, BATCHES // 20), 0)
     # The host would take the memory back during the seconds that a cluster needs to start.
@@ -137,7 +141,7 @@ def replicated(kind):
     return stats
 
 
-def cost(kind):
+def cost(kind: str) -> Metrics:
     """Compares CPU per GB acknowledged by the full ISR on three brokers with CPU per GB on a single broker."""
     single, stats = single_broker(kind), replicated(kind)
     one, three = (result["cpu"] / result["bytes"] * 1e9 for result in (single, stats))
@@ -146,7 +150,7 @@ def cost(kind):
             "64 KiB batches, three brokers: MB/s": stats["bytes"] / stats["seconds"] / 1e6}
 
 
-def librdkafka_cpu(address, processes, replicas):
+def librdkafka_cpu(address: str, processes: list[int], replicas: int) -> float:
     """Returns the CPU seconds per GB that librdkafka writes to six partitions."""
     martlet("topic", "create", "six", "--partitions", "6", "--replication-factor", str(replicas),
             "-c", f"min.insync.replicas={min(2, replicas)}", "-b", address)
@@ -161,20 +165,20 @@ def librdkafka_cpu(address, processes, replicas):
     return (measuring.flush() + sum(map(used, processes)) - before) / LIBRDKAFKA_RECORDS * 1e6
 
 
-def librdkafka_cost(kind):
+def librdkafka_cost(kind: str) -> Metrics:
     server = Server(kind, size=LIBRDKAFKA_RECORDS * 1100)
     one = librdkafka_cpu(f"127.0.0.1:{server.port}", [server.process.pid], 1)
     server.end()
-    cluster = Cluster(kind, 3 * LIBRDKAFKA_RECORDS * 1100)
+    cluster = BenchCluster(kind, 3 * LIBRDKAFKA_RECORDS * 1100)
     three = librdkafka_cpu(cluster.address, [node.process.pid for node in cluster.nodes], 3)
     cluster.end()
     return {"librdkafka, six partitions, one broker: CPU s/GB": one, "the same, three brokers: total CPU s/GB": three,
             "the same, CPU ratio": three / one}
 
 
-def latency(kind):
+def latency(kind: str) -> Metrics:
     """Measures the produce latency of single 100-byte records at a fixed rate."""
-    cluster = Cluster(kind, 1 << 28)
+    cluster = BenchCluster(kind, 1 << 28)
     cluster.create_topic("t", 3)
     cluster.load("t", 10, 5, 1, 100, 20000, RATE)
     stats = cluster.load("t", 10, 5, 1, 100, 10 * RATE, RATE)
@@ -183,9 +187,9 @@ def latency(kind):
             for key, name in (("p50", "p50"), ("p99", "p99"), ("p999", "p99.9"))}
 
 
-def catch_up(kind):
+def catch_up(kind: str) -> Metrics:
     """Measures how fast a new follower of a single-replica partition catches up."""
-    cluster = Cluster(kind, 2 * CATCH_UP_BATCHES * RECORDS * 1100)
+    cluster = BenchCluster(kind, 2 * CATCH_UP_BATCHES * RECORDS * 1100)
     cluster.create_topic("t", 1)
     size = cluster.load("t", 4, 5, RECORDS, 1000, CATCH_UP_BATCHES, 0)["bytes"]
     leader = cluster.replicas("t")[0]

@@ -14,7 +14,7 @@ import subprocess
 import tempfile
 import time
 
-from measuring import BINARY, free_port, rounds, used
+from measuring import BINARY, BrokerProcess, Metrics, rounds
 
 RECORDS = int(os.environ.get("RECORDS", "2000000"))
 WORKERS = int(os.environ.get("WORKERS", "20"))
@@ -25,24 +25,18 @@ SETTINGS = [
 ]
 
 
-class Broker:
-    def __init__(self, directory):
-        self.address = f"127.0.0.1:{free_port()}"
-        args = [BINARY, "broker", "--set", f"listeners=PLAINTEXT://{self.address}", "--set", f"log.dirs={directory}/data"]
-        for setting in SETTINGS:
-            args += ["--set", setting]
-        self.process = subprocess.Popen(args, stderr=subprocess.DEVNULL)
+class ShareBroker(BrokerProcess):
+    def __init__(self, directory: str) -> None:
+        super().__init__(f"{directory}/data", *SETTINGS)
+        self.launch()
         while self.command("cluster", "health", check=False).returncode != 0:
             assert self.process.poll() is None, "the broker exited"
 
-    def command(self, *args, check=True, **options):
-        return subprocess.run([BINARY, *args, "-b", self.address], check=check, capture_output=True, text=True, **options)
-
-    def cpu(self):
-        return used(self.process.pid)
+    def command(self, *args: str, check: bool = True) -> subprocess.CompletedProcess[str]:
+        return subprocess.run([BINARY, *args, "-b", self.address], check=check, capture_output=True, text=True)
 
 
-def fill(broker, topic, partitions):
+def fill(broker: ShareBroker, topic: str, partitions: int) -> None:
     broker.command("topic", "create", topic, "--partitions", str(partitions))
     source = subprocess.Popen(["seq", "-f", "%0100.0f", str(RECORDS)], stdout=subprocess.PIPE)
     # Use batches of a few hundred records, like a busy producer.
@@ -50,7 +44,7 @@ def fill(broker, topic, partitions):
     assert source.wait() == 0
 
 
-def measure(broker, args):
+def measure(broker: ShareBroker, args: list[str]) -> tuple[float, float]:
     """Reads all records with WORKERS processes, timing from the first record to the last.
 
     Returns records per second and broker CPU seconds per million records.
@@ -59,8 +53,9 @@ def measure(broker, args):
                for _ in range(WORKERS)]
     selector = selectors.DefaultSelector()
     for member in members:
+        assert member.stdout
         selector.register(member.stdout, selectors.EVENT_READ)
-    count, start, cpu = 0, None, 0
+    count, start, cpu = 0, None, 0.0
     while count < RECORDS:
         ready = selector.select(60)
         assert ready, f"received {count} of {RECORDS} records"
@@ -68,6 +63,7 @@ def measure(broker, args):
             count += os.read(key.fd, 1 << 20).count(b"\n")
         if start is None:
             start, cpu = time.monotonic(), broker.cpu()
+    assert start is not None, "RECORDS must be positive"
     seconds, cpu = time.monotonic() - start, broker.cpu() - cpu
     for member in members:
         member.send_signal(signal.SIGTERM)
@@ -76,27 +72,28 @@ def measure(broker, args):
     return count / seconds, cpu / count * 1e6
 
 
-def run_share_group(broker, number):
+def run_share_group(broker: ShareBroker, number: int) -> tuple[float, float]:
     results = measure(broker, ["work", "shared", "-g", f"workers-{number}", "--from-beginning"])
     report = json.loads(broker.command("group", "describe", f"workers-{number}", "-o", "json", "--sample", "0").stdout)
     assert report[0]["lag"] == 0, report
     return results
 
 
-def run_consumer_group(broker, number):
+def run_consumer_group(broker: ShareBroker, number: int) -> tuple[float, float]:
     return measure(broker, ["consume", "owned", "-g", f"readers-{number}", "--from-beginning"])
 
 
-def compare():
+def compare() -> None:
     """Each round uses new groups, which read all records again."""
     numbers = itertools.count()
     with tempfile.TemporaryDirectory(prefix="martlet-bench-") as directory:
-        broker = Broker(directory)
+        broker = ShareBroker(directory)
 
-        def run_once(_):
+        def run_once(_: str) -> Metrics:
             number = next(numbers)
-            profiler = PROFILE and number == 0 and subprocess.Popen(
-                ["perf", "record", "-g", "-q", "-o", PROFILE, "-p", str(broker.process.pid)])
+            profiler = None
+            if PROFILE and number == 0:
+                profiler = subprocess.Popen(["perf", "record", "-g", "-q", "-o", PROFILE, "-p", str(broker.process.pid)])
             shared = run_share_group(broker, number)
             if profiler:
                 profiler.send_signal(signal.SIGINT)
@@ -111,8 +108,7 @@ def compare():
             fill(broker, "owned", WORKERS)
             rounds(run_once)
         finally:
-            broker.process.terminate()
-            broker.process.wait()
+            broker.stop()
 
 
 PARTS = {"share-group": compare}

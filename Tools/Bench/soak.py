@@ -10,21 +10,21 @@ import sys
 import time
 
 from broker import forget
-from measuring import BINARY, Server, row, run_load
+from measuring import BINARY, Metrics, Server, row, run_load
 
 MINUTES = int(os.environ.get("MINUTES", "20"))
 PRODUCERS, PARTITIONS, RATE, PACED_SECONDS, BURST = 50, 16, 4000, 45, 200_000
 BACKLOG = 2_000_000_000
 
 
-def produce(server, count, rate):
+def produce(server: Server, count: int, rate: int) -> Metrics:
     """Produces `count` batches of ten 100-byte records."""
     result = run_load("produce", server.port, "live", PRODUCERS, 5, 10, 100, count, rate, PARTITIONS, LOAD_KEYS="1")
     assert result["refused"] == 0
     return result
 
 
-def run_minute(server):
+def run_minute(server: Server) -> Metrics:
     forget(server.directory / "data/bench-0")
     with concurrent.futures.ThreadPoolExecutor() as pool:
         drained = pool.submit(server.load, "fetch", 1 << 20, BACKLOG, BACKLOG / PACED_SECONDS)
@@ -36,7 +36,7 @@ def run_minute(server):
             "anonymous memory: MiB": server.memory()[1], "records on the disk: MiB": retained / (1 << 20)}
 
 
-def soak():
+def soak() -> None:
     server = Server("martlet", settings=["log.retention.check.interval.ms=10000", "log.initial.task.delay.ms=10000"])
     try:
         limits = [f"segment.bytes={16 << 20}", f"retention.bytes={64 << 20}", "file.delete.delay.ms=5000"]

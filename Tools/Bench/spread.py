@@ -10,7 +10,7 @@ from collections.abc import Callable
 import amqp_queues
 from amqp_brokers import running
 from measuring import ROUNDS, number, run_load
-from replication import Cluster
+from replication import BenchCluster
 
 TOPICS = [f"topic-{index}" for index in range(64)]
 RECORDS_PER_TOPIC = 2000
@@ -39,7 +39,7 @@ def queues(loop_count: int) -> list[float]:
 
 def topics(loop_count: int) -> list[float]:
     """Writes to 64 replicated topics, one connection each. Returns the worst node's imbalance and the CPU per record."""
-    cluster = Cluster("martlet", 1 << 26, lambda: {"martlet.threads": str(loop_count)})
+    cluster = BenchCluster("martlet", 1 << 26, lambda: {"martlet.threads": str(loop_count)})
     try:
         for topic in TOPICS:
             cluster.create_topic(topic, 3)

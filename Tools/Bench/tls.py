@@ -4,13 +4,13 @@ import pathlib
 import subprocess
 import tempfile
 
-from measuring import Server, rounds, server_kinds
+from measuring import Metrics, Server, rounds, server_kinds
 
 MEGABYTES = int(os.environ.get("MEGABYTES", "400"))
 RECORDS = 65
 
 
-def run_once(kind, key):
+def run_once(kind: str, key: pathlib.Path) -> Metrics:
     server = Server(kind, RECORDS, MEGABYTES * 2_200_000, key=key)
     count = MEGABYTES * 1000 // RECORDS
     server.load("produce", 1, 1, RECORDS, 1000, count // 20, 0, LOAD_TLS="whole")
@@ -21,7 +21,7 @@ def run_once(kind, key):
     return {f"{name}: CPU s/GB": result["cpu"] / result["bytes"] * 1e9 for name, result in loads.items()}
 
 
-def compare_with_baseline():
+def compare_with_baseline() -> None:
     with tempfile.TemporaryDirectory() as name:
         directory = pathlib.Path(name)
         subprocess.run(

@@ -6,18 +6,18 @@ import json
 import subprocess
 import time
 
-from measuring import BINARY, Server, rounds
+from measuring import BINARY, Metrics, Server, rounds
 
 
 PARTITIONS = 10
 
 
-def records(count, partitions):
+def records(count: int, partitions: int) -> bytes:
     """Returns 100-byte records assigned round-robin to the partitions."""
     return "".join(json.dumps({"partition": n % partitions, "value": f"{n:0100}"}) + "\n" for n in range(count)).encode()
 
 
-def produce(server, data, count, *options):
+def produce(server: Server, data: bytes, count: int, *options: str) -> tuple[float, float]:
     """Produces `data`. Returns the wall-clock and broker CPU milliseconds, each divided by `count`."""
     (cpu, start) = (server.cpu(), time.monotonic())
     subprocess.run([BINARY, "produce", "wide", "--input", "json", "-b", f"127.0.0.1:{server.port}", *options],
@@ -25,7 +25,7 @@ def produce(server, data, count, *options):
     return (time.monotonic() - start) / count * 1000, (server.cpu() - cpu) / count * 1000
 
 
-def run_once(kind):
+def run_once(kind: str) -> Metrics:
     server = Server(kind)
     try:
         subprocess.run([BINARY, "topic", "create", "wide", "--partitions", str(PARTITIONS), "--replication-factor", "1",
