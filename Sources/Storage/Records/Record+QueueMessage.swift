@@ -1,5 +1,6 @@
 // The properties of a queue's record that its AMQP, JMS and Kafka consumers must agree on, whichever protocol wrote it.
 
+import AmqpEncoding
 package import Bytes
 
 extension Record {
@@ -17,28 +18,48 @@ extension Record {
         header(name).flatMap { $0.count <= Record.maxValueBytes ? $0.string : nil }
     }
 
+    /// The value of the first `amqp` header, which has not been validated.
+    package var amqpHeader: ByteSlice? {
+        var reader = ByteReader(headerBytes)
+        for _ in 0..<headerCount {
+            guard let name = try? reader.readSlice(Int(reader.readVarint("name")), field: "name"),
+                let count = try? reader.readVarint("value"),
+                let value = try? reader.readSlice(Int(max(0, count)), field: "value")
+            else { return nil }
+            if name.isText(StoredEnvelope.headerName) { return value }
+        }
+        return nil
+    }
+
+    /// Nil if the record has no `amqp` header, or if the first one is malformed.
+    var amqpProperties: Properties? {
+        amqpHeader.flatMap { try? StoredEnvelope($0, validation: .skippingHeaders).properties }
+    }
+
     /// An AMQP message's `priority` property, or else the `priority` header.
     package var publishedPriority: UInt8? {
         guard headerCount > 0 else { return nil }
-        return EncodedAmqpProperties(of: self)?.priority ?? headerText(Record.priorityHeader).flatMap { UInt8($0) }
+        if let bytes = amqpProperties?.bytes(of: .priority) { return bytes[0] }
+        return headerText(Record.priorityHeader).flatMap { UInt8($0) }
     }
 
-    package var amqpMessageId: ByteSlice? { EncodedAmqpProperties(of: self)?.messageId }
+    package var amqpMessageId: ByteSlice? { amqpProperties?.bytes(of: .messageId) }
 
     /// In milliseconds.
     package var policyTtl: Int64? { headerText(Record.policyTtlHeader).flatMap { Int64($0) }.map { max(0, $0) } }
 
     /// The lower of `policyTtl` and an AMQP message's `expiration` property.
-    package var amqpTtl: Int64? { [policyTtl, EncodedAmqpProperties(of: self)?.expiration].compactMap(\.self).min() }
+    package var amqpTtl: Int64? {
+        let expiration = amqpProperties?.bytes(of: .expiration).flatMap { Int64($0.string) }.map { max(0, $0) }
+        return [policyTtl, expiration].compactMap(\.self).min()
+    }
 
     fileprivate var isDeadLetter: Bool {
         if header("__dlq.errors.offset") != nil { return true }
-        guard let properties = EncodedAmqpProperties(of: self), header(Record.republishedHeader) == nil else {
-            return false
-        }
+        guard let properties = amqpProperties, header(Record.republishedHeader) == nil else { return false }
         var steps = 0
         return ["x-death", Record.jmsFailureHeader].contains {
-            properties.header(ByteSlice($0.utf8), steps: &steps) != nil
+            properties.headerView(ByteSlice($0.utf8), steps: &steps) != nil
         }
     }
 }

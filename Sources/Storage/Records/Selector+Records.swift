@@ -1,5 +1,6 @@
 // Evaluates selectors on Kafka records and AMQP messages. A lookup scans the encoded headers and allocates nothing.
 
+import AmqpEncoding
 import Basics
 package import Bytes
 package import Selectors
@@ -13,7 +14,7 @@ extension Selector {
     package func evaluate(
         _ record: Record, partition: Int32, steps: inout Int, deliveryFields: DeliveryFields = { _ in nil }
     ) -> Result {
-        let properties = EncodedAmqpProperties(of: record)
+        let properties = record.amqpProperties
         return evaluate(steps: &steps) { name, steps in
             switch name.field {
             case .recordKey: return record.key.map(SelectorValue.untyped) ?? .null
@@ -22,11 +23,11 @@ extension Selector {
             case .recordOffset: return .integer(record.offset.rawValue)
             default: if let value = name.field.flatMap(deliveryFields) { return value }
             }
-            if let value = properties?.header(name.bytes, steps: &steps) { return value }
+            if let value = properties?.selectorValue(ofHeader: name.bytes, steps: &steps) { return value }
             steps += record.headerCount
             if let bytes = record.header(where: { $0 == name.bytes }) { return .untyped(bytes) }
             if name.field == .priority, let priority = record.publishedPriority { return .integer(Int64(priority)) }
-            return (properties ?? .ofKafkaRecord).value(of: name.field)
+            return (properties ?? .ofKafkaRecord).selectorValue(of: name.field)
         }
     }
 
@@ -34,13 +35,15 @@ extension Selector {
     package func evaluate(amqpProperties: ByteSlice, steps: inout Int, deliveryFields: DeliveryFields = { _ in nil })
         -> Result
     {
-        guard let properties = EncodedAmqpProperties(amqpProperties) else { return evaluate { _ in .null } }
+        guard let properties = try? Properties(amqpProperties, validation: .skippingHeaders) else {
+            return evaluate { _ in .null }
+        }
         return evaluate(steps: &steps) { name, steps in
             switch name.field {
             case .recordKey, .recordTimestamp, .recordPartition, .recordOffset: .null
             default:
-                name.field.flatMap(deliveryFields) ?? properties.header(name.bytes, steps: &steps)
-                    ?? properties.value(of: name.field)
+                name.field.flatMap(deliveryFields) ?? properties.selectorValue(ofHeader: name.bytes, steps: &steps)
+                    ?? properties.selectorValue(of: name.field)
             }
         }
     }

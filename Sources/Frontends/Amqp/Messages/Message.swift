@@ -1,7 +1,5 @@
 // An AMQP message and its encoding as a Kafka record. The record's value is the body and its key is the routing key.
-// The `amqp` header holds the rest:
-//
-//     exchange (short string) | number of keys (1) | keys (short strings) | flags and properties, as in a content header
+// The `amqp` header holds the rest, as a `StoredEnvelope`.
 //
 // Two headers are optional. `amqp-ttl` is the policy's `message-ttl` at arrival, in decimal. The empty
 // `amqp-republished` marks a message that a client published with an `x-death` header.
@@ -9,6 +7,7 @@
 // A record without the `amqp` header comes from a Kafka client. It becomes a persistent message with string headers,
 // and with the priority of its `priority` header. It can have an `amqp-ttl` header too.
 
+import AmqpEncoding
 package import Basics
 package import Bytes
 import Configuration
@@ -26,7 +25,6 @@ package final class Message: Sendable {
     static let maxTtlMilliseconds = 315_360_000_000
     /// The estimated memory of a message beyond its bytes. Brokers must agree on it, because it is part of the credit.
     static let overheadBytes = 512
-    private static let headerName = "amqp"
     /// A Kafka record's headers must fit in one frame. Those beyond this size are omitted.
     private static let maxKafkaHeaderBytes = 100_000
     /// Headers that the broker adds or rewrites after a message is published.
@@ -34,9 +32,7 @@ package final class Message: Sendable {
         "x-death", "x-first-death-", "x-last-death-", "x-delay",
     ]
 
-    /// The value of the record's `amqp` header. Always well-formed.
-    let envelope: ByteSlice
-    private let propertiesStart: Int
+    private let stored: StoredEnvelope
     package let body: ByteSlice
     let priority: Int?
     /// The TTL in milliseconds, measured from the message's arrival in a queue.
@@ -47,20 +43,15 @@ package final class Message: Sendable {
 
     /// Throws if `envelope` is malformed.
     init(envelope: ByteSlice, body: ByteSlice, from source: Source = .amqp, timeToLive: Int? = nil) throws(AmqpError) {
-        var reader = FieldReader(envelope)
-        try reader.skipShortString()
-        let keyCount = Int(try reader.integer(UInt8.self))
-        guard keyCount > 0 else { throw AmqpError(.frameError, explanation: "a message has no routing key") }
-        let keysStart = reader.position
-        for _ in 0..<keyCount { try reader.skipShortString() }
-        let properties = try Properties(envelope.dropFirst(reader.position))
-        self.envelope = envelope
-        propertiesStart = reader.position
+        let stored: StoredEnvelope
+        do { stored = try StoredEnvelope(envelope) } catch { throw AmqpError(error) }
+        let properties = stored.properties
+        self.stored = stored
         self.body = body
         priority = properties.priority
         self.source = source
-        let keyBytes = propertiesStart - keysStart - keyCount
-        memoryBytes = Message.overheadBytes + properties.encoded.count + body.count + 48 * keyCount + 2 * keyBytes
+        memoryBytes =
+            Message.overheadBytes + properties.encoded.count + body.count + 48 * stored.keyCount + 2 * stored.keyBytes
         let expiration = properties[.expiration].flatMap { Int($0.description) }
         // Clamp, because a Kafka producer can write any value.
         self.timeToLive = (timeToLive ?? expiration).map {
@@ -81,50 +72,20 @@ package final class Message: Sendable {
     static func envelope(
         exchange: ShortString, keys: some Collection<ShortString>, properties: ByteSlice, spareBytes: Int = 0
     ) -> ByteSlice {
-        let size = keys.reduce(2 + exchange.bytes.count + properties.count) { $0 + 1 + $1.bytes.count }
-        var writer = ByteWriter(capacity: size + spareBytes)
-        writer.write(shortString: exchange)
-        writer.writeInteger(UInt8(clamping: keys.count))
-        for key in keys { writer.write(shortString: key) }
-        writer.write(properties)
-        return writer.finishSlice()
+        StoredEnvelope.encode(exchange: exchange, keys: keys, properties: properties, spareBytes: spareBytes)
     }
 
-    /// The exchange that the message was published to, with its length prefix.
-    var encodedExchange: ByteSlice { envelope.prefix(1 + Int(envelope[0])) }
-
-    /// The first routing key, with its length prefix.
-    var encodedRoutingKey: ByteSlice {
-        let start = 2 + Int(envelope[0])
-        return envelope[start..<start + 1 + Int(envelope[start])]
-    }
-
-    var exchange: ShortString { ShortString(encodedExchange.dropFirst(1)) }
-    var routingKey: ShortString { ShortString(encodedRoutingKey.dropFirst(1)) }
-
-    /// The routing key, followed by the CC keys. BCC keys are not kept. Never empty.
-    var keys: [ShortString] {
-        var reader = FieldReader(envelope[2 + Int(envelope[0])..<propertiesStart])
-        return Array(sequence(state: ()) { _ in try? reader.shortString() })
-    }
-
-    var properties: Properties { Properties(validated: envelope.dropFirst(propertiesStart)) }
+    /// The value of the record's `amqp` header. Always well-formed.
+    var envelope: ByteSlice { stored.encoded }
+    var encodedExchange: ByteSlice { stored.encodedExchange }
+    var encodedRoutingKey: ByteSlice { stored.encodedRoutingKey }
+    var exchange: ShortString { stored.exchange }
+    var routingKey: ShortString { stored.routingKey }
+    var keys: [ShortString] { stored.keys }
+    var properties: Properties { stored.properties }
 
     /// About the size of the message's record.
     var recordBytes: Int { 32 + envelope.count + encodedRoutingKey.count + body.count }
-
-    /// The value of the record's `amqp` header.
-    private static func envelope(of record: Record) -> ByteSlice? {
-        var reader = ByteReader(record.headerBytes)
-        for _ in 0..<record.headerCount {
-            guard let name = try? reader.readSlice(Int(reader.readVarint("name")), field: "name"),
-                let count = try? reader.readVarint("value"),
-                let value = try? reader.readSlice(Int(max(0, count)), field: "value")
-            else { return nil }
-            if name.isText(headerName) { return value }
-        }
-        return nil
-    }
 
     /// Whether an AMQP client could have sent these properties in one content header. Kafka producers have no
     /// frames to limit them. The broker's own additions are not counted, so that dead-lettering never costs
@@ -144,7 +105,7 @@ package final class Message: Sendable {
     /// Kafka client's.
     static func of(_ record: Record, in name: ShortString) -> Message {
         let body = record.value ?? .empty
-        if let envelopeBytes = envelope(of: record), envelopeBytes.count <= MessageSizeLimits.envelopeBytes {
+        if let envelopeBytes = record.amqpHeader, envelopeBytes.count <= MessageSizeLimits.envelopeBytes {
             var source = Source.amqp
             var ttl: Int?
             if record.headerCount > 1 {
@@ -183,7 +144,7 @@ package final class Message: Sendable {
 
     func append(to builder: inout RecordBatchBuilder, at time: Timestamp, adding extraHeaders: [RecordHeader]) {
         let key = encodedRoutingKey.dropFirst(1)
-        let header = RecordHeader(key: Message.headerName, value: envelope)
+        let header = RecordHeader(key: StoredEnvelope.headerName, value: envelope)
         guard source == .republished || !extraHeaders.isEmpty else {
             return builder.append(timestamp: time, key: key, value: body, headers: [header])
         }

@@ -85,15 +85,6 @@ extension ByteWriter {
     }
 }
 
-extension ShortString {
-    /// Truncates `text` at a character boundary.
-    init(truncating text: String) {
-        var bytes = Array(text.utf8.prefix(256))
-        if bytes.count > 255 { while let last = bytes.popLast(), last & 0xC0 == 0x80 {} }
-        self.init(bytes)
-    }
-}
-
 /// Splits received bytes into frames, buffering at most one incomplete frame.
 package struct FrameReader {
     /// The negotiated `frame_max`. By the specification it includes the frame's overhead, but AMQPStorm and rabbitpy

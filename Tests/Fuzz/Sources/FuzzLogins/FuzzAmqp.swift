@@ -1,5 +1,6 @@
 // The fuzzers of AMQP's frames, methods and properties.
 
+import AmqpEncoding
 import AmqpWire
 import Bytes
 import Records
@@ -27,9 +28,14 @@ private func commands(in parts: [ByteSlice]) -> (count: Int, error: AmqpError.Co
 
 func fuzzProperties(_ bytes: [UInt8]) {
     // The prefix is an empty exchange name and one empty routing key.
-    let envelope = AmqpEnvelope(headers: [RecordHeader(key: "amqp", value: ByteSlice([0, 1, 0] + bytes))])
+    let header = RecordHeader(key: "amqp", value: ByteSlice([0, 1, 0] + bytes))
+    let envelope = AmqpEnvelope(headers: [header])
+    let cleaned = header.withoutAmqpUserId ?? header
     guard let properties = try? Properties(ByteSlice(bytes)) else { return }
     precondition(envelope != nil || bytes.count > 128 << 10, "the tools decode all properties that the broker accepts")
+    var anonymous = properties
+    anonymous[.userId] = nil
+    precondition(cleaned.value == ByteSlice([0, 1, 0] + anonymous.encoded.array), "exactly the user ID is removed")
     // A change has them encoded anew.
     var changed = properties
     changed.headers = properties.headers

@@ -43,7 +43,7 @@ private func error(_ parts: [[UInt8]]) -> AmqpError.Code? {
     }
 }
 
-/// Tests the AMQP 0-9-1 codec: frames, command assembly and field tables.
+/// Tests the AMQP 0-9-1 codec: frames and command assembly.
 @Suite struct WireTests {
     private let body = [UInt8](repeating: 7, count: 250)
 
@@ -79,61 +79,30 @@ private func error(_ parts: [[UInt8]]) -> AmqpError.Code? {
         #expect(error(Array(headers.joined())) == .resourceError)
     }
 
-    @Test func `a field table with every value type round-trips`() throws {
-        let sizes: [(Unicode.Scalar, Int)] = [
-            ("t", 1), ("b", 1), ("B", 1), ("s", 2), ("u", 2), ("I", 4), ("i", 4), ("l", 8), ("f", 4), ("d", 8),
-            ("D", 5), ("T", 8), ("V", 0),
-        ]
-        var fields = sizes.flatMap {
-            [1, UInt8(ascii: $0), UInt8(ascii: $0)] + [UInt8](repeating: $0 == "t" ? 1 : 0xF1, count: $1)
+    @Test func `malformed properties cause a frame error`() {
+        let prefix: [UInt8] = [0, 60, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]
+        func text(_ properties: [UInt8]) -> String? {
+            do {
+                _ = try commandCount([publish([])[0], frame(2, prefix + properties)])
+                return nil
+            } catch {
+                return error.text
+            }
         }
-        for typeTag: Unicode.Scalar in ["S", "x"] {
-            fields += [1, 0xFF, UInt8(ascii: typeTag)] + lengthPrefixed([0xFF, 0])
-        }
-        fields += [0, UInt8(ascii: "A")] + lengthPrefixed([UInt8(ascii: "F")] + lengthPrefixed(fields))
-        var reader = FieldReader(ByteSlice(lengthPrefixed(fields)))
-        var writer = ByteWriter(capacity: 16)
-        writer.write(table: try reader.table())
-        let written = writer.finishSlice().array
-        #expect(written == lengthPrefixed(fields))
-        var random = SeededRandom(seed: 1)
-        for _ in 0..<2000 {
-            var changed = written
-            changed[Int.random(in: changed.indices, using: &random)] = .random(in: 0...255, using: &random)
-            var (decoding, skipping) = (FieldReader(ByteSlice(changed)), FieldReader(ByteSlice(changed)))
-            let isDecoded = (try? decoding.table()) != nil
-            #expect(((try? skipping.skipTable()) != nil) == isDecoded, "validation must accept what decoding accepts")
-        }
+        #expect(text([0x80, 0, 1]) == "FRAME_ERROR - a field is longer than its frame")
+        #expect(text([0, 0, 0]) == "FRAME_ERROR - a content header has trailing bytes after its properties")
+        #expect(
+            text([0x20, 0] + lengthPrefixed([0, 63]))
+                == "FRAME_ERROR - a field table contains a value of unknown type 63")
     }
 
-    @Test func `excessively nested tables are rejected`() {
-        var reader = FieldReader(
-            ByteSlice(
-                (0..<1000).reduce(lengthPrefixed([])) { inner, _ in lengthPrefixed([0, UInt8(ascii: "F")] + inner) }))
-        #expect(throws: AmqpError.self) { try reader.table() }
-    }
-
-    @Test(arguments: 0..<8) func `mutated input decodes or fails cleanly, and decoded properties round-trip`(
-        seed: UInt64
-    )
-        throws
-    {
+    @Test(arguments: 0..<8) func `a mutated stream decodes or fails cleanly`(seed: UInt64) {
         var random = SeededRandom(seed: seed)
-        let properties: [UInt8] =
-            [0xB0, 0x40, 1, 97] + lengthPrefixed([1, 97, UInt8(ascii: "A")] + lengthPrefixed([UInt8(ascii: "b"), 1]))
-            + [2] + body.prefix(8)
         let stream = Array(publish(body).joined())
-        var readCount = 0
         for _ in 0..<2000 {
-            var changedStream = stream
-            var changed = properties
-            changedStream[Int.random(in: 0..<45, using: &random)] = .random(in: 0...255, using: &random)
-            #expect((try? commandCount([changedStream])) ?? 0 <= 1)
-            changed[Int.random(in: changed.indices, using: &random)] = .random(in: 0...255, using: &random)
-            guard let read = try? Properties(ByteSlice(changed)) else { continue }
-            #expect(try Properties(read.encoded) == read)
-            readCount += 1
+            var changed = stream
+            changed[Int.random(in: 0..<45, using: &random)] = .random(in: 0...255, using: &random)
+            #expect((try? commandCount([changed])) ?? 0 <= 1)
         }
-        #expect(readCount > 500)
     }
 }

@@ -1,0 +1,1 @@
+../../../../Sources/Frontends/Amqp/Exports.swift
