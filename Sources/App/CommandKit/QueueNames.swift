@@ -1,6 +1,4 @@
-// Lets commands that work on topics or groups accept a queue by the name that `martlet queue` uses. A queue's topic and
-// its share group have the same name: `queue.NAME` in the virtual host `/`, and otherwise a name that contains a hash
-// and must be looked up through the management API.
+// Lets commands that work on topics or groups accept a queue by the name that `martlet queue` uses.
 
 import AdminClient
 import Basics
@@ -56,14 +54,8 @@ extension Session {
         if virtualHost == "/", TopicName.validationError(for: plainTopic) == nil {
             return try hasTopic(plainTopic) ? plainTopic : nil
         }
-        let definition: Json
-        do throws(ClientError) {
-            definition = try manage(ManagementCall(.get, path: ["queues", virtualHost, name]))
-        } catch .refused(.resourceNotFound, _) {
-            return nil
-        } catch {
-            throw Failure(error)
-        }
+        let found = try Failure.wrapping { try self.definition(of: QueueName(name, in: virtualHost)) }
+        guard let definition = found else { return nil }
         guard let topic = definition["topic"]?.text else {
             throw Failure("'\(name.printable)' is a temporary queue, which has no topic or group; use martlet queue")
         }

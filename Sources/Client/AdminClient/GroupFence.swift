@@ -29,10 +29,13 @@ package struct GroupFence {
     /// How long members have to revoke their partitions.
     package var revocationTimeout: Duration
     /// Members that have not committed for a long time despite pending records.
-    package var stalledMembers: Set<String> = []
+    private let stalledMembers: Set<String>
     package var isInterrupted: () -> Bool = { false }
 
-    package init(revocationTimeout: Duration) { self.revocationTimeout = revocationTimeout }
+    package init(revocationTimeout: Duration, stalls: [GroupStall]) {
+        self.revocationTimeout = revocationTimeout
+        stalledMembers = Set(stalls.compactMap(\.member?.id))
+    }
 
     package func awaitIdle(_ client: some BlockingClient, coordinator: Confined<CoordinatorClient>) throws(ClientError)
         -> Outcome

@@ -26,10 +26,10 @@ struct ResolvedQueue {
     var name: String { definition?["name"]?.text ?? QueueReport.name(ofTopic: backingTopic?.name ?? "") }
     /// The virtual host; nil if only the backing topic is known and its name does not identify the host.
     var virtualHost: String? {
-        definition?["vhost"]?.text ?? (backingTopic?.name.hasPrefix("queue-") == true ? nil : "/")
+        definition?["vhost"]?.text ?? (QueueName.isHashed(backingTopic?.name ?? "") ? nil : "/")
     }
     var isStream: Bool { definition?["type"]?.text == "stream" }
-    var managementPath: [String] { ["queues", virtualHost ?? "/", name] }
+    var managementPath: [String] { QueueName(name, in: virtualHost ?? "/").managementPath }
 
     var counts: [(name: String, value: Int64?)] {
         [
@@ -50,7 +50,7 @@ struct ResolvedQueue {
         if let backingTopic = found.first(where: { $0.name == QueueReport.prefix + name }) {
             return ResolvedQueue(backingTopic: backingTopic)
         }
-        let path = ["queues", arguments.virtualHost, name]
+        let path = QueueName(name, in: arguments.virtualHost).managementPath
         let definition =
             topics.isEmpty
             ? try session.managementGetIfExists(path)

@@ -98,27 +98,25 @@ extension Session {
         _ group: String, waitLimit: Duration, interruption: Interruption, body: () throws -> Value
     ) throws -> Value {
         try requirePausable(of: group)
-        let previousPause = try values(of: Admin.pauseKey, for: [.group(group)])[group]
-        let end = SystemClock().wallClock.milliseconds + (waitLimit + .seconds(60)).wholeMilliseconds
+        let previous = try values(of: Admin.pauseKey, for: [.group(group)])[group]
+        let pause = TemporaryPause(
+            of: group, lasting: waitLimit + .seconds(60), from: SystemClock().wallClock, previous: previous)
         let coordinator = coordinator(of: group)
-        var fence = GroupFence(revocationTimeout: waitLimit)
-        fence.isInterrupted = { interruption.isInterrupted }
         var sampler = GroupLagSampler(self, coordinator: coordinator)
-        fence.stalledMembers = Set(((try? sampler.fetchLag())?.lag.stalls ?? []).compactMap(\.member?.id))
+        var fence = GroupFence(revocationTimeout: waitLimit, stalls: (try? sampler.fetchLag())?.lag.stalls ?? [])
+        fence.isInterrupted = { interruption.isInterrupted }
         printDiagnostic("pausing group \(group) and waiting until its members have revoked their partitions")
         do {
-            // A longer pause stays in place, because this command may be killed before it can restore it.
-            let isPausedLonger = previousPause.flatMap { Int64($0) }.map { $0 < 0 || $0 >= end } ?? false
-            if !isPausedLonger { try admin { $0.setPause(of: group, end: "\(end)", completion: $1) } }
+            try Failure.wrapping { try pause.begin(self) }
             try awaitIdle(group, coordinator: coordinator, fence: fence)
             let value = try body()
-            try endPause(of: group, previousPause: previousPause)
+            try endPause(pause)
             return value
         } catch let failure {
             do {
-                try endPause(of: group, previousPause: previousPause)
+                try endPause(pause)
             } catch {
-                let until = TimeExpression.text(Timestamp(milliseconds: end))
+                let until = TimeExpression.text(pause.expiry)
                 throw Failure(
                     """
                     \(failure); the group may stay paused until \(until); resume it with martlet group resume \
@@ -130,10 +128,9 @@ extension Session {
         }
     }
 
-    /// Restores `previousPause`, the group's previous pause setting.
-    private func endPause(of group: String, previousPause: String?) throws {
-        try admin { $0.setPause(of: group, end: previousPause, completion: $1) }
-        printDiagnostic("group \(group) \(previousPause == nil ? "was resumed" : "stays paused, as before")")
+    private func endPause(_ pause: TemporaryPause) throws {
+        try Failure.wrapping { try pause.end(self) }
+        printDiagnostic("group \(pause.group) \(pause.previous == nil ? "was resumed" : "stays paused, as before")")
     }
 
     private func awaitIdle(_ group: String, coordinator: Confined<CoordinatorClient>, fence: GroupFence) throws {

@@ -55,15 +55,6 @@ enum GroupReset {
         ],
         runReturningExitCode: run)
 
-    /// The new offset of a partition.
-    private struct OffsetChange {
-        var partition: TopicPartition
-        var position: ConsumerLagPosition
-        var to: Offset
-        /// The commit metadata, preserved only if the new offset is the one it was committed with.
-        var metadata = ""
-    }
-
     /// The selected groups and topics.
     private struct Selection {
         var groups: [String]
@@ -131,9 +122,7 @@ enum GroupReset {
 
     /// Prints how many records the groups will skip or reread.
     private static func printImpact(_ changesByGroup: [(group: String, moves: [OffsetChange])], session: Session) {
-        let changes = changesByGroup.flatMap(\.moves).map { $0.position.change(to: $0.to) }
-        let skipped = changes.reduce(0) { $0 + $1.skipped }
-        let repeated = changes.reduce(0) { $0 + $1.repeated }
+        let (skipped, repeated) = OffsetChange.impact(of: changesByGroup.flatMap(\.moves))
         if skipped > 0 { session.printDiagnostic("\(counted(skipped, singular: "unread record")) will be skipped") }
         if repeated > 0 { session.printDiagnostic("\(counted(repeated, singular: "record")) will be read again") }
     }
@@ -235,24 +224,23 @@ enum GroupReset {
             guard let start = bounds[.start], let end = bounds[.end] else {
                 throw Failure("partition \(partition) does not exist", code: .notFound)
             }
-            let to: Offset
+            let position = ConsumerLagPosition(committed: current[partition]?.offset, start: start, end: end)
+            let to: OffsetChange.Target
             switch target {
-            case .spec(let spec): to = bounds[spec].flatMap { $0 == .none ? nil : $0 } ?? end
-            case .offset(let offset): to = Offset(offset)
-            case .shift(let count):
-                let from = current[partition]?.offset ?? start
-                to = from + min(max(count, start - from), end - from)
-            case .current: to = current[partition]?.offset ?? end
+            case .spec(let spec): to = .listed(bounds[spec])
+            case .offset(let offset): to = .offset(Offset(offset))
+            case .shift(let count): to = .shift(count)
+            case .current: to = .offset(position.committed ?? end)
             case .table, .group:
                 guard let entry = targetOffsets[partition] else { return nil }
-                to = entry.offset
+                to = .offset(entry.offset)
             }
-            let clamped = min(max(to, start), end)
-            let source = targetOffsets[partition] ?? current[partition]
-            return OffsetChange(
-                partition: partition,
-                position: ConsumerLagPosition(committed: current[partition]?.offset, start: start, end: end),
-                to: clamped, metadata: source?.offset == clamped ? source?.metadata ?? "" : "")
+            var change = OffsetChange(partition, position: position, target: to)
+            // Metadata is preserved only if the new offset is the one it was committed with.
+            if let source = targetOffsets[partition] ?? current[partition], source.offset == change.to {
+                change.metadata = source.metadata
+            }
+            return change
         }
     }
 
@@ -271,11 +259,8 @@ enum GroupReset {
             return try executeForShareGroup(session, coordinator: coordinator, moves: moves)
         }
         let offsets = moves.map { OffsetToCommit($0.partition, offset: $0.to, metadata: $0.metadata) }
-        let outcomes: [OffsetOutcome] = try session.admin {
-            $0.commitOffsets(coordinator.value, offsets: offsets, completion: $1)
-        }
-        guard let refused = outcomes.first(where: { $0.code.isError }) else { return }
-        if refused.code == .unknownMemberId {
+        let outcome = try Failure.wrapping { try session.resetOffsets(offsets, coordinator: coordinator) }
+        if outcome == .groupHasMembers {
             throw Failure(
                 """
                 the group has members, which would overwrite the \
@@ -283,7 +268,6 @@ enum GroupReset {
                 --fence
                 """)
         }
-        throw Failure(.refused(refused.code, "\(refused.partition): \(refused.code.message)"))
     }
 
     /// Lists the members with the time since their last heartbeat, because a killed consumer remains a member until its

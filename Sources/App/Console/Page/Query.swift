@@ -14,7 +14,7 @@ package struct Query: Sendable {
     package init(_ text: String) {
         for pair in text.utf8.split(separator: UInt8(ascii: "&")).prefix(Query.maxValues) {
             let parts = pair.split(separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false)
-            values.append((Query.decoded(parts[0]), parts.count > 1 ? Query.decoded(parts[1]) : ""))
+            values.append((UrlEncoding.decode(parts[0]), parts.count > 1 ? UrlEncoding.decode(parts[1]) : ""))
         }
     }
 
@@ -62,28 +62,7 @@ package struct Query: Sendable {
         return text
     }
 
-    static func decoded(_ text: String) -> String { decoded(text[...].utf8) }
-
-    static func decoded(_ bytes: Substring.UTF8View.SubSequence, plusIsSpace: Bool = true) -> String {
-        var plain: [UInt8] = []
-        plain.reserveCapacity(bytes.count)
-        var rest = bytes
-        while let byte = rest.popFirst() {
-            switch byte {
-            case UInt8(ascii: "+") where plusIsSpace: plain.append(UInt8(ascii: " "))
-            case UInt8(ascii: "%"):
-                guard let digits = String(rest.prefix(2)), digits.utf8.count == 2, let value = UInt8(digits, radix: 16)
-                else {
-                    plain.append(byte)
-                    continue
-                }
-                plain.append(value)
-                rest = rest.dropFirst(2)
-            default: plain.append(byte)
-            }
-        }
-        return String(decoding: plain, as: UTF8.self)
-    }
+    static func decoded(_ text: String) -> String { UrlEncoding.decode(text[...].utf8) }
 }
 
 extension String {

@@ -15,15 +15,6 @@ enum OffsetResetPage {
     /// The maximum number of topic checkboxes. Other topics can be entered by name.
     private static let maxCheckboxes = 100
 
-    private struct Move {
-        var partition: TopicPartition
-        var position: ConsumerLagPosition
-        var to: Offset
-
-        var from: Offset? { position.committed }
-        var change: (skipped: Int64, repeated: Int64) { position.change(to: to) }
-    }
-
     static func show(_ request: PageRequest) throws -> PageResponse {
         let name = request.query["name"]
         return try ConsoleGroupHandle.open(name, userSession: request.userSession) { group in
@@ -146,7 +137,7 @@ enum OffsetResetPage {
             "Changes",
             columns: [.text("Partition"), .number("Current offset"), .number("New offset"), .number("Difference")])
         table.rows = moves.map { move in
-            let (skipped, repeated) = move.change
+            let (skipped, repeated) = move.position.change(to: move.to)
             let difference =
                 skipped > 0
                 ? "\(DisplayFormat.count(skipped)) skipped"
@@ -157,7 +148,7 @@ enum OffsetResetPage {
                 "\(DisplayFormat.count(move.to.rawValue))", "\(difference ?? "new")",
             ]
         }
-        let (skipped, repeated) = moves.map(\.change).reduce((0, 0)) { ($0.0 + $1.skipped, $0.1 + $1.repeated) }
+        let (skipped, repeated) = OffsetChange.impact(of: moves)
         let changed = moves.filter { $0.from != $0.to }
         guard !changed.isEmpty else {
             return
@@ -180,7 +171,7 @@ enum OffsetResetPage {
     }
 
     /// Encodes one line per partition offset, in the format that `offsets(in:)` parses.
-    private static func list(_ moves: [Move], offset: (Move) -> Offset?) -> String {
+    private static func list(_ moves: [OffsetChange], offset: (OffsetChange) -> Offset?) -> String {
         moves.compactMap { move in
             offset(move).map { "\(move.partition.partition) \($0.rawValue) \(move.partition.topic)" }
         }.joined(separator: "\n")
@@ -206,7 +197,9 @@ enum OffsetResetPage {
                 """)
     }
 
-    private static func moves(_ query: Query, committed: [CommittedOffset], userSession: UserSession) throws -> [Move] {
+    private static func moves(_ query: Query, committed: [CommittedOffset], userSession: UserSession) throws
+        -> [OffsetChange]
+    {
         let other = query["other"]
         let topics = Set(query.all("topic") + (other.isEmpty ? [] : [other]))
         guard !topics.isEmpty else { throw PageError("Choose at least one topic.") }
@@ -229,9 +222,8 @@ enum OffsetResetPage {
             guard let bounds = bounds[partition] else {
                 throw PageError("Partition \(partition) no longer exists.")
             }
-            let targetOffset = target(partition, current[partition], bounds)
             let position = ConsumerLagPosition(committed: current[partition], start: bounds.start, end: bounds.end)
-            return Move(partition: partition, position: position, to: min(max(targetOffset, bounds.start), bounds.end))
+            return OffsetChange(partition, position: position, target: target(partition, bounds))
         }
     }
 
@@ -246,33 +238,30 @@ enum OffsetResetPage {
         return Set(partitionNumbers)
     }
 
-    private typealias Target = (TopicPartition, Offset?, PartitionBounds) -> Offset
+    private typealias Target = (TopicPartition, PartitionBounds) -> OffsetChange.Target
 
     private static func target(_ query: Query, partitions: [TopicPartition], userSession: UserSession) throws -> Target
     {
         switch resetMode(query) {
-        case "start": return { $2.start }
-        case "end": return { $2.end }
+        case "start": return { .offset($1.start) }
+        case "end": return { .offset($1.end) }
         case "shift":
             guard let count = Int64(query["shift"]) else {
                 throw PageError("Enter the number of records to shift by, such as 1 or -100.")
             }
-            return { partition, current, bounds in
-                let from = current ?? bounds.start
-                return from + min(max(count, bounds.start - from), bounds.end - from)
-            }
+            return { _, _ in .shift(count) }
         case "offset":
             guard let offset = Int64(query["offset"]), offset >= 0 else {
                 throw PageError("Enter the offset to reset to, such as 484.")
             }
-            return { _, _, _ in Offset(offset) }
+            return { _, _ in .offset(Offset(offset)) }
         case "time":
             guard let time = TimeExpression.time(query["time"], now: SystemClock().wallClock) else {
                 throw PageError("Enter a time, such as -2h for two hours ago, or 2026-11-21 09:41 in UTC.")
             }
             let found = try userSession.offsets(partitions.map { ($0, .time(time)) })
             let offsets = Dictionary(found.map { ($0.partition, $0.offset) }) { first, _ in first }
-            return { partition, _, bounds in offsets[partition].flatMap { $0 < .zero ? nil : $0 } ?? bounds.end }
+            return { partition, _ in .listed(offsets[partition]) }
         default: throw PageError("Select a position to reset to.")
         }
     }
@@ -311,11 +300,7 @@ enum OffsetResetPage {
     }
 
     private static func commit(_ offsets: [OffsetToCommit], group: ConsoleGroupHandle) throws {
-        let outcomes: [OffsetOutcome] = try group.userSession.perform {
-            $0.commitOffsets(group.coordinator.value, offsets: offsets, completion: $1)
-        }
-        guard let refused = outcomes.first(where: { $0.code.isError }) else { return }
-        guard refused.code != .unknownMemberId else {
+        if try group.userSession.resetOffsets(offsets, coordinator: group.coordinator) == .groupHasMembers {
             throw PageError(
                 """
                 The group has active members, which would overwrite the offsets. Stop them and try again. Nothing \
@@ -323,7 +308,6 @@ enum OffsetResetPage {
                 """
             )
         }
-        throw ClientError.refused(refused.code, "\(refused.partition): \(refused.code.message)")
     }
 }
 
@@ -334,11 +318,9 @@ enum PausedGroup {
     /// Runs `change` while the group is paused. Returns the number of members removed for failing to revoke their
     /// partitions.
     static func withPause(_ group: ConsoleGroupHandle, change: () throws -> Void) throws -> Int {
-        var fence = GroupFence(revocationTimeout: waitLimit)
-        fence.stalledMembers = Set(try group.lag().stalls.compactMap(\.member?.id))
-        // The pause has an expiry, so the group resumes even if this process exits.
-        let end = SystemClock().wallClock.milliseconds + (waitLimit + .seconds(30)).wholeMilliseconds
-        try group.userSession.perform { $0.setPause(of: group.name, end: "\(end)", completion: $1) }
+        let fence = GroupFence(revocationTimeout: waitLimit, stalls: try group.lag().stalls)
+        let pause = TemporaryPause(of: group.name, lasting: waitLimit + .seconds(30), from: SystemClock().wallClock)
+        try pause.begin(group.userSession)
         let result = Result {
             guard case .idle(let removed) = try fence.awaitIdle(group.userSession, coordinator: group.coordinator)
             else {
@@ -352,7 +334,7 @@ enum PausedGroup {
             return removed.count
         }
         do throws(ClientError) {
-            try group.userSession.perform { $0.setPause(of: group.name, end: nil, completion: $1) }
+            try pause.end(group.userSession)
         } catch {
             // Report the outcome of the reset first, since it matters more than the failure to resume.
             let outcome = (try? result.get()) == nil ? "No offsets were reset" : "The offsets were reset"

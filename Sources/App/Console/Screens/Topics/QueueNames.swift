@@ -2,30 +2,25 @@
 // the queue is outside the default virtual host, or if its name is not valid for a topic. The topic setting
 // `martlet.amqp.name` holds the original, so a user who may not view the topic's settings sees the hash.
 
+import AdminClient
 import Basics
 import ClientCore
 import Reactor
 
 struct QueueNames {
-    private struct Queue {
-        var host: String
-        var name: String
-    }
-
-    private static let hashedPrefix = "queue-"
     /// Names that were not looked up in this time are shown with their hash.
     private static let timeBudget: Duration = .seconds(2)
     /// A list is sorted by at most this many queue names, because it looks them up again at every refresh.
     private static let maxSorted = 1000
 
-    private var queues: [String: Queue] = [:]
+    private var queues: [String: QueueName] = [:]
 
     /// Looks up the hashed names among `names`, which are topics or groups. Sends no request if there are none.
     init(_ names: [String], userSession: UserSession) { add(names, userSession: userSession) }
 
     /// Looks up the names by which a paginated list is searched and sorted. Call `add` for the rows on the page.
     init(listing names: [String], isSearching: Bool, userSession: UserSession) {
-        let hashed = names.filter { $0.hasPrefix(QueueNames.hashedPrefix) }.sorted()
+        let hashed = names.filter(QueueName.isHashed).sorted()
         add(isSearching ? hashed : Array(hashed.prefix(QueueNames.maxSorted)), userSession: userSession)
     }
 
@@ -37,18 +32,10 @@ struct QueueNames {
     }
 
     mutating func add(_ names: [String], userSession: UserSession) {
-        let missing = Set(names.filter { $0.hasPrefix(QueueNames.hashedPrefix) && queues[$0] == nil }).sorted()
+        let missing = Set(names.filter { QueueName.isHashed($0) && queues[$0] == nil }).sorted()
         let deadline = SystemClock().now + QueueNames.timeBudget
-        for chunk in Admin.chunks(of: missing) where SystemClock().now < deadline {
-            let values: [String: String]? = try? userSession.perform {
-                $0.configs(chunk.map { .topic($0) }, key: "martlet.amqp.name", completion: $1)
-            }
-            for (topic, value) in values ?? [:] {
-                // The setting is the virtual host and the name, percent-encoded. A plus sign stands for itself.
-                let parts = value.utf8.split(separator: UInt8(ascii: " ")).map { Query.decoded($0, plusIsSpace: false) }
-                if parts.count == 2 { queues[topic] = Queue(host: parts[0], name: parts[1]) }
-            }
-        }
+        let found = userSession.queueNames(ofTopics: missing) { SystemClock().now >= deadline }
+        queues.merge(found) { $1 }
     }
 
     // MARK: Display
@@ -56,7 +43,7 @@ struct QueueNames {
     /// The name as plain text, for titles and sorting.
     func text(_ name: String) -> String {
         guard let queue = queues[name] else { return name }
-        return queue.host == "/" ? queue.name : "\(queue.name) (\(queue.host))"
+        return queue.virtualHost == "/" ? queue.name : "\(queue.name) (\(queue.virtualHost))"
     }
 
     func text(_ partition: TopicPartition) -> String {
@@ -81,7 +68,7 @@ struct QueueNames {
         guard let queue = queues[name] else { return "<a href=\"\(page)?name=\(query: name)\">\(name)</a>" }
         return """
             <a href="\(page)?name=\(query: name)" class="name" title="\(name)">\(queue.name)</a> \
-            <span class="off">queue\(queue.host == "/" ? "" : " in \(queue.host)")</span>
+            <span class="off">queue\(queue.virtualHost == "/" ? "" : " in \(queue.virtualHost)")</span>
             """
     }
 
@@ -93,7 +80,7 @@ struct QueueNames {
     /// For a queue, a line that gives the name that Kafka clients must use. `kind` is "topic" or "share group".
     func explanation(_ name: String, kind: String) -> Html {
         guard let queue = queues[name] else { return .none }
-        let url = AmqpPageResource(.queue, name: queue.name, in: queue.host).url()
+        let url = AmqpPageResource(.queue, name: queue.name, in: queue.virtualHost).url()
         return """
             <p class="hint subtitle">Kafka clients know this <a href="\(url)">queue</a> as the \(kind) \
             <span class="data name">\(name)</span>.</p>
