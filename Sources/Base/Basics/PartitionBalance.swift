@@ -32,7 +32,7 @@ package struct PartitionBalance: Sendable {
 
     /// - Parameter owners: The initial owner of each partition, by topic: a subscriber of the topic, or `unassigned` if
     ///   it has none.
-    /// - Parameter formerOwners: The owners in the previous assignment.
+    /// - Parameter previousOwners: The owners in the previous assignment.
     /// - Parameter subscribers: The subscribers of each topic.
     package init(owners: [[Int]], previousOwners: [[Int]], subscribers: [[Int]], memberCount: Int) {
         self.owners = owners

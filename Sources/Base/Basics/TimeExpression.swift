@@ -179,8 +179,13 @@ package enum TimeExpression {
         guard time.milliseconds >= 0, time.milliseconds < 253_402_300_800_000 else {
             return time == .none ? "-" : "\(time.milliseconds)"
         }
-        let day = time.milliseconds / 86_400_000
-        let rest = time.milliseconds % 86_400_000
+        return "\(dateAndTime(seconds: time.milliseconds / 1000)).\(pad(time.milliseconds % 1000, 3))Z"
+    }
+
+    /// Formats seconds since 1970 like `2026-11-21T09:41:25`. The year must be from 1 to 9999.
+    package static func dateAndTime(seconds: Int64) -> String {
+        let rest = (seconds % 86_400 + 86_400) % 86_400
+        let day = (seconds - rest) / 86_400
         // Howard Hinnant's civil_from_days algorithm.
         let z = day + 719_468
         let era = z / 146_097
@@ -190,12 +195,12 @@ package enum TimeExpression {
         let mp = (5 * dayOfYear + 2) / 153
         let month = mp < 10 ? mp + 3 : mp - 9
         let year = yearOfEra + era * 400 + (month <= 2 ? 1 : 0)
-        func pad(_ number: Int64, _ width: Int) -> String {
-            let digits = String(number)
-            return String(repeating: "0", count: max(0, width - digits.count)) + digits
-        }
         let date = "\(pad(year, 4))-\(pad(month, 2))-\(pad(dayOfYear - (153 * mp + 2) / 5 + 1, 2))"
-        let clock = "\(pad(rest / 3_600_000, 2)):\(pad(rest / 60_000 % 60, 2)):\(pad(rest / 1000 % 60, 2))"
-        return "\(date)T\(clock).\(pad(rest % 1000, 3))Z"
+        return "\(date)T\(pad(rest / 3600, 2)):\(pad(rest / 60 % 60, 2)):\(pad(rest % 60, 2))"
+    }
+
+    private static func pad(_ number: Int64, _ width: Int) -> String {
+        let digits = String(number)
+        return String(repeating: "0", count: max(0, width - digits.count)) + digits
     }
 }

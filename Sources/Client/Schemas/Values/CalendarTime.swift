@@ -46,13 +46,7 @@ struct CalendarTime {
 
     /// The date and time without a zone, such as `2026-11-21T09:41:25.123`.
     func text(digits: Int) -> String {
-        // `TimeExpression` starts at 1970. The calendar repeats every 400 years, which have 146,097 days.
-        let cycles: Int64 = seconds < 0 ? 5 : 0
-        let shifted = seconds + cycles * 146_097 * Self.secondsPerDay
-        let text = TimeExpression.text(Timestamp(milliseconds: shifted * 1000))
-        let year = (Int64(text.prefix(4)) ?? 0) - cycles * 400
-        return "\(String(10_000 + year).dropFirst())\(text.prefix(19).dropFirst(4))"
-            + Self.fraction(nanoseconds: nanoseconds, digits: digits)
+        TimeExpression.dateAndTime(seconds: seconds) + Self.fraction(nanoseconds: nanoseconds, digits: digits)
     }
 
     /// The point and `digits` decimal places, or nothing if `digits` is 0.

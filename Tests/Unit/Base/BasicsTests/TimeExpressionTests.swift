@@ -23,4 +23,10 @@ import Testing
         "2026-01-01T10:00:00.123½",
     ])
     func `rejects nonexistent dates and times`(text: String) { #expect(time(text) == nil) }
+
+    @Test func `formats the years 1 to 9999`() {
+        #expect(TimeExpression.dateAndTime(seconds: -62_135_596_800) == "0001-01-01T00:00:00")
+        #expect(TimeExpression.dateAndTime(seconds: -1) == "1969-12-31T23:59:59")
+        #expect(TimeExpression.dateAndTime(seconds: 253_402_300_799) == "9999-12-31T23:59:59")
+    }
 }
