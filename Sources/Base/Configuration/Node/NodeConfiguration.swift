@@ -29,8 +29,8 @@ package struct NodeConfiguration: Sendable {
     /// last value wins.
     ///
     /// - Parameter acceptsUnsupported: Warn instead of failing on unsupported security or durability settings.
-    /// - Parameter refusesUnknown: Fail on every unknown setting, not only on likely misspellings.
-    /// - Parameter isForStart: Throw authentication and authorizer errors instead of only recording them in
+    /// - Parameter rejectsUnknown: Fail on every unknown setting, not only on likely misspellings.
+    /// - Parameter isForStartup: Throw authentication and authorizer errors instead of only recording them in
     ///   `startupProblems`.
     /// - Parameter isFormatted: Returns whether a directory contains node data. If not, a likely typo in its name is an
     ///   error.
