@@ -19,7 +19,8 @@ import Testing
             "KafkaApi", "DelayedDelivery", "Tiering", "S3", "KafkaAdminApi",
             "Broker", "Monitoring", "HttpServerIO", "Console", "HttpEndpoints",
             "ClientCore", "Records", "KafkaConnection", "Commands", "martlet", "MartletClient", "ShareGroups",
-            "Listeners", "Amqp", "DataPath", "CommandKit", "RecordCommands", "Schemas", "Selectors", "Mirroring",
+            "Listeners", "QueueEngine", "Jms", "QueueManagement", "DataPath", "CommandKit", "RecordCommands", "Schemas",
+            "Selectors", "Mirroring",
         ],
         "Glibc": ["Reactor", "HttpServerIO"],
     ]
@@ -56,6 +57,12 @@ import Testing
                 Set(file.imports).isDisjoint(with: ["KafkaProtocolCore", "KafkaProtocol"]),
                 "\(file.path) imports Kafka's messages")
         }
+    }
+
+    @Test func `the queue engine knows no wire protocol, and its front ends do not know each other`() {
+        let frontends: Set = ["Amqp", "Jms", "QueueManagement"]
+        #expect(Self.allowed("QueueEngine").isDisjoint(with: frontends.union(["OpenWire", "Listeners"])))
+        for module in frontends { #expect(Self.allowed(module).isDisjoint(with: frontends), "\(module)") }
     }
 
     @Test func `no module depends on a later module or layer`() {

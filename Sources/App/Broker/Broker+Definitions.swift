@@ -4,9 +4,11 @@
 import Amqp
 import Basics
 import Configuration
+import Jms
 import KafkaApi
 import Listeners
 package import MetadataService
+import QueueEngine
 
 extension Broker {
 
@@ -17,10 +19,16 @@ extension Broker {
         withState { $0.definitionsProblem = "the node cannot load its AMQP definitions yet: \(reason.printable)" }
     }
 
+    func startQueueListeners() throws(StartFailure) {
+        // OpenWire goes first, because a default AMQP listener can give way if both have the same port.
+        try JmsServer(internalAmqp).start(listeners)
+        try internalAmqp.startAmqp(listeners)
+    }
+
     /// Opens the AMQP and OpenWire listeners. Call on the controller loop.
     package func finishLoadingDefinitions() throws(StartFailure) {
         guard !node.isStopping else { throw .stopped }
-        try internalAmqp.start(listeners)
+        try startQueueListeners()
         logOpenPorts(openPorts.filter(\.admitsAmqpUsers))
         withState { $0.definitionsProblem = nil }
     }

@@ -5,7 +5,6 @@
 // The controller loop is event loop 0. A shard is the server state of one event loop.
 
 import Acl
-import Amqp
 import Authorization
 import Basics
 import ClusterImage
@@ -19,6 +18,7 @@ import Listeners
 package import Log
 package import MetadataService
 import Peers
+import QueueEngine
 import Records
 import ReplicaManagement
 import Security
@@ -60,7 +60,7 @@ extension Broker {
             security: networks, commit: commit)
         let replicas = ReplicaService(
             node: node, local: opened.replicas, image: opened.metadata.controller.image,
-            indexer: configuration.isBroker ? AmqpServer.indexDefinitions : nil)
+            indexer: configuration.isBroker ? QueueService.indexDefinitions : nil)
         let listeners = Listeners(replicas)
         let server = Server(
             replicas, listeners: listeners, apis: .complete, saslSettings: try saslSettings(node, replicas: replicas),
@@ -103,7 +103,7 @@ extension Broker {
         do {
             endpoints = try server.listen()
             if definitionsProblem == nil {
-                try internalAmqp.start(listeners)
+                try startQueueListeners()
             }
         } catch {
             return completion(error)

@@ -8,16 +8,17 @@
 // A mutex guards the mutable state; start and stop complete on loop 0. If the metadata log or an essential log
 // directory fails, the node calls `onHalt` and writes no clean-shutdown markers.
 
-package import Amqp
 package import Basics
 package import ClusterImage
 import Configuration
 package import Environment
+import Jms
 import KafkaApi
 package import Listeners
 package import Log
 import MetadataService
 package import Partitions
+package import QueueEngine
 package import ReplicaManagement
 package import Security
 import Synchronization
@@ -29,7 +30,7 @@ package final class Broker: Sendable {
     let listeners: Listeners
     let server: Server
     /// For the node's own requests. Unlike `amqp`, it is available before the definitions are loaded.
-    package let internalAmqp: AmqpServer
+    package let internalAmqp: QueueService
     let networks: ListenerNetworks
     private let auditFile: AuditFile?
     /// One for each log directory.
@@ -70,7 +71,7 @@ package final class Broker: Sendable {
         self.replicas = replicas
         self.listeners = listeners
         self.server = server
-        internalAmqp = AmqpServer(replicas)
+        internalAmqp = QueueService(replicas, conventions: JmsConventions(node.configuration))
         self.onHalt = onHalt
         stallDetectors = replicas.local.directories.map {
             StallDetector(
@@ -112,7 +113,7 @@ package final class Broker: Sendable {
         try networks.clientTlsContext(of: listener)
     }
     /// Nil until the node serves AMQP clients.
-    package var amqp: AmqpServer? { listeners.isServing && definitionsProblem == nil ? internalAmqp : nil }
+    package var amqp: QueueService? { listeners.isServing && definitionsProblem == nil ? internalAmqp : nil }
     package var openPorts: [OpenPort] { listeners.openPorts }
     package var isStopping: Bool { node.isStopping }
 

@@ -3,7 +3,6 @@
 //
 // Status 200 means that the node has started, and the JSON body describes it. Status 503 comes with a one-line reason.
 
-import Amqp
 import Basics
 import Broker
 import Bytes
@@ -12,6 +11,8 @@ import Configuration
 import Environment
 import HttpServerIO
 import Listeners
+import QueueEngine
+import QueueManagement
 import Synchronization
 
 final class AmqpHealthEndpoint: Sendable {

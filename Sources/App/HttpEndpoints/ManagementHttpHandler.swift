@@ -1,12 +1,13 @@
 // The HTTP layer of the RabbitMQ management API: request authentication and response headers. The Amqp module
 // implements the endpoints.
 
-import Amqp
 import Basics
 import Bytes
 import Console
 import Environment
 import HttpServerIO
+import QueueEngine
+import QueueManagement
 
 enum ManagementHttpHandler {
     private static let prefix = "/api/"
@@ -26,7 +27,7 @@ enum ManagementHttpHandler {
     /// Authenticates and executes a request. If the Host header does not identify this node, the request is still
     /// served but is not treated as local, because a page on another site can reach the loopback address through DNS
     /// rebinding.
-    static func handle(_ exchange: HttpExchange, server: AmqpServer?, hosts: HostHeaderAllowlist) {
+    static func handle(_ exchange: HttpExchange, server: QueueService?, hosts: HostHeaderAllowlist) {
         let request = exchange.request
         guard let server else {
             return exchange.respond(response(ManagementError.unavailable("the node is starting; try again").response))
@@ -61,7 +62,7 @@ enum ManagementHttpHandler {
     /// Returns a function that sends management requests as a console user. `login` is the user's login request.
     static func account(
         user: String, password: String, login: HttpRequest, hosts: HostHeaderAllowlist,
-        server: @escaping @Sendable () -> AmqpServer?
+        server: @escaping @Sendable () -> QueueService?
     )
         -> ManagementAccount.Send
     {

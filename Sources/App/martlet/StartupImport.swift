@@ -7,7 +7,6 @@
 //
 // Owner: loop 0.
 
-import Amqp
 import Basics
 import Broker
 import Bytes
@@ -16,6 +15,8 @@ import Commands
 import Configuration
 import Environment
 import MetadataService
+import QueueEngine
+import QueueManagement
 
 final class StartupImport {
     private static let retryDelay = Duration.seconds(1)

@@ -1,10 +1,11 @@
 // The socket side of an AMQP 0-9-1 connection: framing, the handshake and heartbeats. Complete commands go to
-// its `AmqpConnectionState`, which returns the frames to send.
+// its `QueueSession`, whose events an `EventEncoder` turns into frames.
 //
 // Reading pauses while too many commands are unhandled or the engine has blocked the connection.
 //
 // Owner: the connection's event loop.
 
+import AmqpEncoding
 import Basics
 import Bytes
 import Configuration
@@ -12,6 +13,7 @@ import Environment
 import Listeners
 import Log
 import MetadataService
+import QueueEngine
 
 final class AmqpSession: Session {
     private static let handshakeTimeout = Duration.seconds(10)
@@ -19,9 +21,8 @@ final class AmqpSession: Session {
     private static let closeTimeout = Duration.seconds(3)
     /// Time for the client to close its socket after the broker's close-ok. RabbitMQ waits as long.
     private static let disconnectTimeout = Duration.seconds(30)
-    /// Limit on unhandled command bytes. One queue needs a batch in flight plus the next; several queues need more to
-    /// fill their batches.
-    private static let maxUnhandledBytes = (singleQueue: 448 << 10, multipleQueues: 1 << 20)
+    /// The limit on unhandled command bytes. Each queue needs a batch in flight plus the next.
+    private static let maxUnhandledBytes = 1 << 20
     /// Sent bytes are reported to the engine once this many have accumulated.
     private static let sentReportBytes = 64 << 10
 
@@ -37,12 +38,12 @@ final class AmqpSession: Session {
     }
 
     private let connection: Connection
-    private let server: AmqpServer
+    private let service: QueueService
     let transport: any Transport
     private var state = State.awaitingHeader([])
     private var handshake: Handshake
     /// Set while the connection is open. Like `timer`, it retains this session until `handleClose`.
-    private var client: AmqpConnectionState?
+    private var client: QueueSession?
     private var frames = FrameReader(maxFrameSize: Handshake.initialFrameSize)
     private var assembler: CommandAssembler
     private let traffic = SocketTraffic()
@@ -55,28 +56,27 @@ final class AmqpSession: Session {
     /// Output bytes not yet reported to the engine as sent.
     private var unreportedBytes = 0
     private var isBlocked = false
-    private var targetsMultipleQueues = false
     /// The handshake timeout, next heartbeat or close timeout, depending on the state.
     private var timer: TimerToken?
     private var hasSent = false
     /// Consecutive half heartbeat intervals without input.
     private var missedHeartbeatCount = 0
 
-    init(_ connection: Connection, server: AmqpServer) {
+    init(_ connection: Connection, service: QueueService) {
         self.connection = connection
-        self.server = server
+        self.service = service
         transport = connection.transport
         let source = AuditSource(host: connection.transport.remoteAddress.host, listener: connection.listener.name)
-        let configuration = server.node.configuration
+        let configuration = service.node.configuration
         handshake = Handshake(
-            Accounts(server.replicas), auditLog: server.node.audit, source: source,
+            Accounts(service.replicas), auditLog: service.node.audit, source: source,
             maxChannels: UInt16(clamping: configuration[BrokerKeys.amqpChannelMax]))
         assembler = CommandAssembler(maxBodyBytes: configuration[BrokerKeys.amqpMessageMaxBytes])
         setTimer(AmqpSession.handshakeTimeout) { $0.connection.close("the AMQP handshake timed out") }
     }
 
     var principal: Principal {
-        handshake.parameters.user.isEmpty ? .anonymous : Principal(user: handshake.parameters.user.description)
+        handshake.options.user.isEmpty ? .anonymous : Principal(user: handshake.options.user.description)
     }
     var software: ClientSoftware? { handshake.software }
     private var loop: any EventLoop { connection.owner.loop }
@@ -100,14 +100,12 @@ final class AmqpSession: Session {
     }
 
     private func readFrames(_ rest: inout ByteSlice) {
-        var commands: [Command] = []
+        var commands = CommandList()
         do throws(AmqpError) {
-            while readsFrames, let frame = try frames.next(from: &rest) {
-                if let command = try handle(frame) { commands.append(command) }
-            }
-            forward(commands)
+            while readsFrames, let frame = try frames.next(from: &rest) { try handle(frame, commands: &commands) }
+            forward(commands.take())
         } catch {
-            forward(commands)
+            forward(commands.take())
             // After a frame error the frame boundaries are lost, so close-ok cannot be read.
             fail(error, awaitsResponse: error.code != .frameError)
         }
@@ -137,34 +135,35 @@ final class AmqpSession: Session {
         send([
             .bytes(
                 Handshake.start(
-                    cluster: server.node.identity.clusterId, hasCertificate: transport.principal != .anonymous))
+                    cluster: service.node.identity.clusterId, hasCertificate: transport.principal != .anonymous))
         ])
     }
 
-    /// Returns the command that the frame completes, if the engine must handle it.
-    private func handle(_ frame: Frame) throws(AmqpError) -> Command? {
-        if case .closing = state {
-            guard frame.kind == .method, frame.channel == 0, let method = try? ClientMethod(frame.payload) else {
-                return nil
-            }
-            if method.id == .connectionCloseOk { closeAfterSending() }
-            if method.id == .connectionClose, !exchange(&hasReceivedClose, with: true) {
-                send([.bytes(Frame.method(method.responseId, on: 0))])
-            }
-            return nil
-        }
-        guard !hasReceivedClose else { return nil }
+    /// Adds the command that the frame completes to `commands`, if the engine must handle it.
+    private func handle(_ frame: Frame, commands: inout CommandList) throws(AmqpError) {
+        if case .closing = state { return handleWhileClosing(frame) }
+        guard !hasReceivedClose else { return }
         guard handshake.isComplete || frame.channel == 0 && frame.kind != .contentHeader else {
             throw AmqpError(.unexpectedFrame, explanation: "received a channel frame before the connection was open")
         }
-        guard let command = try assembler.add(frame) else { return nil }
-        guard case .handshake = state else {
-            hasReceivedClose = command.channel == 0 && command.method.id == .connectionClose
-            return command
-        }
-        switch try handshake.handle(command) {
+        guard let method = try assembler.add(frame, to: &commands) else { return }
+        if case .handshake = state { return try continueHandshake(with: method, on: frame.channel) }
+        hasReceivedClose = frame.channel == 0 && method.id == .connectionClose
+        commands.add(method, on: frame.channel, frameBytes: frame.payload.count)
+    }
+
+    private func handleWhileClosing(_ frame: Frame) {
+        guard frame.kind == .method, frame.channel == 0, let method = try? ClientMethod(frame.payload) else { return }
+        if method.id == .connectionCloseOk { closeAfterSending() }
+        guard method.id == .connectionClose, !hasReceivedClose else { return }
+        hasReceivedClose = true
+        send([.bytes(Frame.method(.connectionCloseOk, on: 0))])
+    }
+
+    private func continueHandshake(with method: ClientMethod, on channel: UInt16) throws(AmqpError) {
+        switch try handshake.handle(method, on: channel) {
         case .send(let response):
-            if handshake.isComplete, server.node.sessionEnd <= loop.now {
+            if handshake.isComplete, service.node.sessionEnd <= loop.now {
                 throw AmqpError(
                     .connectionForced,
                     explanation: "this broker is out of contact with the cluster: connect to another one")
@@ -173,8 +172,7 @@ final class AmqpSession: Session {
         case .authenticate(let credentials): authenticate(credentials)
         case .nothing: break
         }
-        frames.maxFrameSize = handshake.parameters.maxFrameSize
-        return nil
+        frames.maxFrameSize = handshake.client.maxFrameSize
     }
 
     private func authenticate(_ credentials: Accounts.ClientCredentials?) {
@@ -183,12 +181,12 @@ final class AmqpSession: Session {
                 "unsupported authentication mechanism or malformed response; expected PLAIN, AMQPLAIN or EXTERNAL")
         }
         let isLocal = HostAddress(transport.remoteAddress.host)?.isLoopback ?? false
-        switch Accounts(server.replicas).authenticate(credentials, principal: transport.principal, isLocal: isLocal) {
+        switch Accounts(service.replicas).authenticate(credentials, principal: transport.principal, isLocal: isLocal) {
         case .accepted(let user): send([.bytes(handshake.completeAuthentication(user))])
         case .refused(let reason): refuse(reason)
         case .needsVerification(let user, let verify):
             let session = Confined(self, to: loop)
-            server.node.environment.pool(for: .authentication).run {
+            service.node.environment.pool(for: .authentication).run {
                 let isAccepted = verify()
                 session.confinement.post {
                     guard case .handshake = session.value.state else { return }
@@ -202,7 +200,7 @@ final class AmqpSession: Session {
     /// Fails authentication after a delay that slows down password guessing.
     private func refuse(_ reason: String) {
         let error = handshake.refuse(reason)
-        let delay = server.node.configuration[BrokerKeys.connectionFailedAuthenticationDelayMs]
+        let delay = service.node.configuration[BrokerKeys.connectionFailedAuthenticationDelayMs]
         state = .closed
         setTimer(.milliseconds(delay)) { session in
             session.state = .handshake
@@ -211,26 +209,24 @@ final class AmqpSession: Session {
     }
 
     private func open(response: ByteSlice) {
-        guard let engine = server.engine(on: loop) else { return connection.close("the node is shutting down") }
+        guard let engine = service.engine(on: loop) else { return connection.close("the node is shutting down") }
         state = .open
-        var parameters = handshake.parameters
-        parameters.origin = ClientOrigin(
-            peer: transport.remoteAddress, local: transport.localAddress,
+        var options = handshake.options
+        options.origin = ClientOrigin(
+            protocolName: "AMQP 0-9-1", peer: transport.remoteAddress, local: transport.localAddress,
             isEncrypted: connection.listener.name != "AMQP",
             mechanism: handshake.mechanism, heartbeatSeconds: Int(handshake.heartbeat.components.seconds),
-            properties: handshake.properties, connectedAt: server.node.wallClock, traffic: traffic)
-        let opened = AmqpConnectionState(id: connection.number, parameters: parameters, engine: engine) {
-            self.handleOutput($0)
-        }
-        client = opened
+            maxFrameSize: handshake.client.maxFrameSize, properties: handshake.properties,
+            connectedAt: service.node.wallClock, traffic: traffic)
+        let encoder = EventEncoder(handshake.client, onFlush: handleOutput)
+        client = engine.openSession(id: connection.number, options: options, delegate: encoder)
         connection.owner.logger.debug(
             "connection", message: "authenticated",
             fields: [
                 ("peer", "\(transport.remoteAddress)"), ("listener", connection.listener.name),
                 ("principal", "\(principal)"), ("mechanism", "\(handshake.mechanism)"),
-                ("vhost", "\(parameters.virtualHost)"),
+                ("vhost", "\(options.virtualHost)"),
             ])
-        engine.add(opened)
         send([.bytes(response)])
         scheduleHeartbeat()
     }
@@ -255,25 +251,22 @@ final class AmqpSession: Session {
     /// Pauses or resumes socket reads according to the current backpressure.
     func resume() {
         connection.admitPartial()
-        let limit =
-            targetsMultipleQueues
-            ? AmqpSession.maxUnhandledBytes.multipleQueues : AmqpSession.maxUnhandledBytes.singleQueue
-        connection.adjustReading(canTakeMore: unhandledBytes < limit && !isBlocked, isIdle: unhandledBytes == 0)
+        connection.adjustReading(
+            canTakeMore: unhandledBytes < AmqpSession.maxUnhandledBytes && !isBlocked, isIdle: unhandledBytes == 0)
     }
 
     // MARK: Sending
 
-    private func handleOutput(_ output: ClientOutput) {
+    private func handleOutput(_ chunks: [Outgoing], status: SessionStatus) {
         guard case .open = state else { return }
-        unhandledBytes -= output.handledBytes
-        isBlocked = output.isBlocked
-        targetsMultipleQueues = output.targetsMultipleQueues
-        connection.memory.release(output.handledBytes)
-        unreportedBytes += output.chunks.reduce(0) { $0 + $1.count }
-        send(output.chunks)
-        switch output.end {
+        unhandledBytes -= status.handledBytes
+        isBlocked = status.isBlocked
+        connection.memory.release(status.handledBytes)
+        unreportedBytes += chunks.reduce(0) { $0 + $1.count }
+        send(chunks)
+        switch status.end {
         case .closed: discardInput(in: .closed, for: AmqpSession.disconnectTimeout)
-        case .failed(let error): fail(error)
+        case .failed(let error): fail(AmqpError(error))
         case nil: sent()
         }
         forward([])

@@ -6,7 +6,6 @@
 // into chunks, one per entry. Kafka ACLs authorize the requests: changes need ALTER_CONFIGS on the cluster, unless the
 // node has no authorizer (`call.access` is nil).
 
-import Amqp
 import Authorization
 import Basics
 import Bytes
@@ -16,6 +15,8 @@ import KafkaApi
 import KafkaConnection
 import KafkaProtocol
 import MetadataService
+import QueueEngine
+import QueueManagement
 
 enum AmqpManagement {
     /// Serves GET requests. The caller has already checked DESCRIBE_CONFIGS on the cluster. `mayManageAmqp` only
@@ -81,7 +82,7 @@ enum AmqpManagement {
                 call.responseMemory = memory
                 completion(response)
             }, to: call.loop)
-        AmqpServer.installed(in: call.shard.shares)?.manage(
+        QueueService.installed(in: call.shard.shares)?.manage(
             request, by: ApiUser(canModify: mayChange)
         ) {
             response in

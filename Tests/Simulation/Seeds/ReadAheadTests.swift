@@ -4,12 +4,9 @@ import Simulation
 import Testing
 
 @Suite struct ReadAheadTests {
-    @Test func `a connection reads ahead 448 KiB for one queue and 1 MiB for several`() {
-        let counts = AmqpReadAhead.readCounts(queueCounts: [1, 2, 1])
-        #expect(counts.count == 3)
+    @Test func `a connection reads ahead 1 MiB while its queue cannot store messages`() throws {
+        let count = try #require(AmqpReadAhead.readCount())
         // A message is charged slightly more bytes than its frames contain.
-        for (count, limit) in zip(counts, [448 << 10, 1 << 20, 448 << 10]) {
-            #expect(count > limit * 19 / 20 && count <= limit, "\(counts)")
-        }
+        #expect(count > (1 << 20) * 19 / 20 && count <= 1 << 20)
     }
 }

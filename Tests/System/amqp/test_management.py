@@ -305,7 +305,7 @@ def test_fuzzed_api_requests_all_get_a_response(amqp, api):
     api("PUT", "queues/%2f/q")
     rng = random.Random(1)
     routes = re.findall(r'routes\(\s*"(\w+)",\s+\w+:\s+"([^"]+)"',
-                        (ROOT / "Sources/Frontends/Amqp/Management/ApiRoute.swift").read_text())
+                        (ROOT / "Sources/Frontends/QueueManagement/ApiRoute.swift").read_text())
     names = ["%2f", "%2f", "q", "q", "e", "amq.topic", "amq.default", "", "%ff%00", "%", "x" * 256]
     keys = """arguments durable type payload routing_key properties headers priority count ackmode destination pattern
         definition tags password_hash exchange configure read write queues users

@@ -1,6 +1,8 @@
 // An error that closes an AMQP channel or connection. Clients and operators match on the error text, so it follows
 // RabbitMQ's wording wherever RabbitMQ has the same error.
 
+import QueueEngine
+
 package struct AmqpError: Error, Hashable, Sendable {
     package enum Code: UInt16, Sendable {
         case connectionForced = 320
@@ -44,9 +46,27 @@ package struct AmqpError: Error, Hashable, Sendable {
         self.explanation = explanation
     }
 
+    /// Translates an error of the queue engine.
+    init(_ error: QueueError) {
+        let code: Code =
+            switch error.kind {
+            case .accessDenied, .exclusiveUse: .accessRefused
+            case .notFound: .notFound
+            case .locked: .resourceLocked
+            case .inUse, .commitFailed, .preconditionFailed: .preconditionFailed
+            case .closedByBroker: .connectionForced
+            case .malformed: .frameError
+            case .invalidCommand: .commandInvalid
+            case .invalidChannel: .channelError
+            case .resourceLimit: .resourceError
+            case .notAllowed: .notAllowed
+            case .unsupported: .notImplemented
+            }
+        self.init(code, explanation: error.explanation)
+        if let ticket = error.ticket { method = MethodId(ticket) }
+    }
+
     package var text: String { "\(code.name) - \(explanation)" }
-    /// Whether this is a hard error, which closes the connection instead of just the channel.
-    var isHard: Bool { !(403...406).contains(code.rawValue) }
 
     /// Returns a copy that names `method` as the cause.
     func at(_ method: MethodId) -> AmqpError {

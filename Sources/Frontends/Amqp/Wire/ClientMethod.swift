@@ -1,128 +1,41 @@
 // Decodes the AMQP 0-9-1 methods that clients send. The class IDs are 10 (connection), 20 (channel), 30 (access), 40
-// (exchange), 50 (queue), 60 (basic), 85 (confirm) and 90 (tx). A declaration's `host` is its virtual host, which the
-// channel fills in.
+// (exchange), 50 (queue), 60 (basic), 85 (confirm) and 90 (tx).
 
+import AmqpEncoding
 package import Bytes
-
-struct ExchangeDeclaration: Sendable {
-    var host: ShortString = "/"
-    var name: ShortString
-    var type: ShortString
-    var isPassive = false
-    var isDurable = true
-    var isAutoDelete = false
-    var isInternal = false
-    var arguments: FieldTable = [:]
-}
-
-struct QueueDeclaration: Sendable {
-    var host: ShortString = "/"
-    var name: ShortString
-    var isPassive: Bool
-    var isDurable: Bool
-    var isExclusive: Bool
-    var isAutoDelete: Bool
-    var arguments: FieldTable
-}
-
-/// The destination of a binding.
-enum Destination: Hashable, Sendable {
-    case queue(ShortString)
-    case exchange(ShortString)
-}
-
-/// The arguments of a queue or exchange bind or unbind.
-struct BindingDeclaration: Sendable {
-    var destination: Destination
-    var source: ShortString
-    var key: ShortString
-    var arguments: FieldTable
-}
-
-/// The arguments of basic.consume.
-struct Subscription: Sendable {
-    var queue: ShortString
-    var tag: ShortString
-    var needsAcknowledgements: Bool
-    var isExclusive: Bool
-    var arguments: FieldTable
-}
-
-/// The arguments of basic.publish.
-struct Publication: Equatable, Sendable {
-    var exchange: ShortString
-    var key: ShortString
-    var isMandatory: Bool
-    var isImmediate: Bool
-}
-
-/// A basic.ack, basic.nack or basic.reject.
-struct Acknowledgement: Sendable {
-    enum Outcome: Sendable {
-        case acknowledged
-        case requeued
-        case rejected
-        /// Requeued without counting the delivery. No frame can ask for this.
-        case unsent
-    }
-
-    var tag: UInt64
-    /// Covers all deliveries up to `tag`, or all outstanding ones if `tag` is 0.
-    var isMultiple: Bool
-    var outcome: Outcome
-}
+import QueueEngine
 
 package struct ClientMethod: Sendable {
-    /// Large cases are indirect, so that commands are cheap to copy.
     enum Kind: Sendable {
         indirect case startOk(properties: FieldTable, mechanism: ShortString, response: [UInt8])
         case tuneOk(maxChannels: UInt16, maxFrame: UInt32, heartbeatSeconds: UInt16)
         case open(virtualHost: ShortString)
         case close, closeOk, updateSecret
-        case openChannel, closeChannel, closeChannelOk
-        case flow(isActive: Bool)
-        /// The obsolete access.request. Its response carries a ticket that grants nothing and is never checked.
-        case requestAccess
-        indirect case declareExchange(ExchangeDeclaration)
-        case deleteExchange(ShortString, ifUnused: Bool)
-        indirect case declareQueue(QueueDeclaration)
-        case purge(ShortString)
-        case deleteQueue(ShortString, ifUnused: Bool, ifEmpty: Bool)
-        indirect case bind(BindingDeclaration)
-        indirect case unbind(BindingDeclaration)
-        case qos(size: UInt32, count: UInt16, isGlobal: Bool)
-        indirect case consume(Subscription)
-        case cancel(tag: ShortString)
-        indirect case publish(Publication)
-        case get(ShortString, needsAcknowledgement: Bool)
-        case acknowledge(Acknowledgement)
-        case recover(requeues: Bool)
-        case selectConfirms, selectTransactions, commit, rollback
-        case typed(TypedMethod)
-        /// A client response that the broker does not wait for: channel.flow-ok or basic.cancel-ok.
-        case ignored
+        /// Content frames follow.
+        indirect case publish(Publication, isImmediate: Bool)
+        /// Any other method of a channel.
+        case operation(QueueOperation)
     }
 
     let id: MethodId
-    private(set) var kind = Kind.ignored
-    /// False if the client has set no-wait.
-    private(set) var wantsResponse = true
+    private(set) var kind = Kind.close
+    /// False if the client has set no-wait, or the method has no response.
+    private var wantsResponse = true
 
-    init(_ id: MethodId, kind: Kind) {
-        self.id = id
-        self.kind = kind
-    }
+    var ticket: ReplyTicket { id.ticket(wantsResponse: wantsResponse) }
 
     /// Reads the payload of a method frame.
     package init(_ payload: ByteSlice) throws(AmqpError) {
-        var reader = FieldReader(payload)
+        var reader = MethodReader(payload)
         id = MethodId(classId: try reader.integer(), methodId: try reader.integer())
         do throws(AmqpError) {
             let kind: Kind? =
                 switch id.classId {
-                case 10, 20, 30: try connectionMethod(&reader)
-                case 40, 50: try definitionMethod(&reader)
-                default: try messageMethod(&reader)
+                case 10: try connectionMethod(&reader)
+                case 20, 30: try channelMethod(&reader).map(Kind.operation)
+                case 40, 50: try definitionMethod(&reader).map(Kind.operation)
+                case 60 where id == .basicPublish: try ClientMethod.publish(&reader)
+                default: try messageMethod(&reader).map(Kind.operation)
                 }
             guard let kind else { throw AmqpError(.commandInvalid, explanation: "unimplemented method") }
             self.kind = kind
@@ -131,7 +44,29 @@ package struct ClientMethod: Sendable {
         }
     }
 
-    private func connectionMethod(_ reader: inout FieldReader) throws(AmqpError) -> Kind? {
+    /// What the method means on an open connection. A publish also needs its content.
+    func operation(on channel: UInt16) -> QueueOperation {
+        switch kind {
+        case .close where channel == 0: .close
+        case .updateSecret where channel == 0: .ping
+        case .operation(let operation) where channel != 0: operation
+        default: .refuse(QueueError(.invalidCommand, explanation: "unimplemented method"))
+        }
+    }
+
+    static func unsupported(_ explanation: String) -> QueueOperation {
+        .refuse(QueueError(.unsupported, explanation: explanation))
+    }
+
+    private static func publish(_ reader: inout MethodReader) throws(AmqpError) -> Kind {
+        _ = try reader.integer(UInt16.self)
+        let exchange = try reader.shortString()
+        let key = try reader.shortString()
+        let bits = try reader.bits()
+        return .publish(Publication(exchange: exchange, key: key, isMandatory: bits[0]), isImmediate: bits[1])
+    }
+
+    private func connectionMethod(_ reader: inout MethodReader) throws(AmqpError) -> Kind? {
         switch (id.classId, id.methodId) {
         case (10, 11):
             .startOk(
@@ -145,18 +80,31 @@ package struct ClientMethod: Sendable {
         case (10, 50): .close
         case (10, 51): .closeOk
         case (10, 70): .updateSecret
-        case (20, 10): .openChannel
-        case (20, 20): .flow(isActive: try reader.bits()[0])
-        case (20, 21): .ignored
-        case (20, 40): .closeChannel
-        case (20, 41): .closeChannelOk
-        case (30, 10): .requestAccess
         default: nil
         }
     }
 
+    private mutating func channelMethod(_ reader: inout MethodReader) throws(AmqpError) -> QueueOperation? {
+        switch (id.classId, id.methodId) {
+        case (20, 10): return .openChannel
+        case (20, 20): return try reader.bits()[0] ? .ping : ClientMethod.unsupported("active=false")
+        case (20, 21): return ignore()
+        case (20, 40): return .closeChannel
+        case (20, 41): return .confirmChannelFailure
+        // The obsolete access.request. Its response carries a ticket that grants nothing and is never checked.
+        case (30, 10): return .ping
+        default: return nil
+        }
+    }
+
+    /// For a client's response that the broker does not wait for: channel.flow-ok or basic.cancel-ok.
+    private mutating func ignore() -> QueueOperation {
+        wantsResponse = false
+        return .ping
+    }
+
     /// Exchange and queue methods start with a reserved field and a name. queue.unbind (50, 50) has no no-wait bit.
-    private mutating func definitionMethod(_ reader: inout FieldReader) throws(AmqpError) -> Kind? {
+    private mutating func definitionMethod(_ reader: inout MethodReader) throws(AmqpError) -> QueueOperation? {
         _ = try reader.integer(UInt16.self)
         let name = try reader.shortString()
         switch (id.classId, id.methodId) {
@@ -192,13 +140,17 @@ package struct ClientMethod: Sendable {
         }
     }
 
-    private mutating func messageMethod(_ reader: inout FieldReader) throws(AmqpError) -> Kind? {
-        if id.classId == 60, id.methodId == 20 || id.methodId == 40 || id.methodId == 70 {
+    private mutating func messageMethod(_ reader: inout MethodReader) throws(AmqpError) -> QueueOperation? {
+        if id.classId == 60, id.methodId == 20 || id.methodId == 70 {
             _ = try reader.integer(UInt16.self)
         }
         switch (id.classId, id.methodId) {
         case (60, 10):
-            return .qos(size: try reader.integer(), count: try reader.integer(), isGlobal: try reader.bits()[0])
+            let size = try reader.integer(UInt32.self)
+            let limit = Prefetch(number: Int(try reader.integer(UInt16.self)))
+            let isGlobal = try reader.bits()[0]
+            return size == 0
+                ? .setPrefetch(limit, isShared: isGlobal) : ClientMethod.unsupported("prefetch_size!=0 (\(size))")
         case (60, 20):
             let queue = try reader.shortString()
             let tag = try reader.shortString()
@@ -211,29 +163,21 @@ package struct ClientMethod: Sendable {
             let tag = try reader.shortString()
             _ = try bits(&reader, noWaitAt: 0)
             return .cancel(tag: tag)
-        case (60, 31): return .ignored
-        case (60, 40):
-            let exchange = try reader.shortString()
-            let key = try reader.shortString()
-            let bits = try reader.bits()
-            return .publish(Publication(exchange: exchange, key: key, isMandatory: bits[0], isImmediate: bits[1]))
+        case (60, 31): return ignore()
         case (60, 70): return .get(try reader.shortString(), needsAcknowledgement: !(try reader.bits()[0]))
         case (60, 80):
-            return .acknowledge(
-                Acknowledgement(tag: try reader.integer(), isMultiple: try reader.bits()[0], outcome: .acknowledged))
+            let tag = try reader.integer(UInt64.self)
+            return ClientMethod.acknowledge(tag, isMultiple: try reader.bits()[0], as: .acknowledged)
         case (60, 90):
-            return .acknowledge(
-                Acknowledgement(
-                    tag: try reader.integer(), isMultiple: false, outcome: try reader.bits()[0] ? .requeued : .rejected)
-            )
+            let tag = try reader.integer(UInt64.self)
+            return ClientMethod.acknowledge(tag, isMultiple: false, as: try reader.bits()[0] ? .requeued : .rejected)
         case (60, 100), (60, 110):
             wantsResponse = id.methodId == 110
-            return .recover(requeues: try reader.bits()[0])
+            return try reader.bits()[0] ? .recover : ClientMethod.unsupported("requeue=false")
         case (60, 120):
             let tag = try reader.integer(UInt64.self)
             let bits = try reader.bits()
-            return .acknowledge(
-                Acknowledgement(tag: tag, isMultiple: bits[0], outcome: bits[1] ? .requeued : .rejected))
+            return ClientMethod.acknowledge(tag, isMultiple: bits[0], as: bits[1] ? .requeued : .rejected)
         case (85, 10):
             _ = try bits(&reader, noWaitAt: 0)
             return .selectConfirms
@@ -244,12 +188,14 @@ package struct ClientMethod: Sendable {
         }
     }
 
-    private mutating func bits(_ reader: inout FieldReader, noWaitAt index: Int) throws(AmqpError) -> PackedBits {
+    private mutating func bits(_ reader: inout MethodReader, noWaitAt index: Int) throws(AmqpError) -> PackedBits {
         let bits = try reader.bits()
         wantsResponse = !bits[index]
         return bits
     }
 
-    /// The ID of the response method: the next number, except that exchange.unbind-ok is 51.
-    var responseId: MethodId { MethodId(classId: id.classId, methodId: id == .exchangeUnbind ? 51 : id.methodId + 1) }
+    private static func acknowledge(_ tag: UInt64, isMultiple: Bool, as disposition: Disposition) -> QueueOperation {
+        let tags: Acknowledgement.Tags = !isMultiple ? .run(first: tag, count: 1) : tag == 0 ? .all : .through(tag)
+        return .acknowledge(Acknowledgement(tags, as: disposition))
+    }
 }

@@ -4,6 +4,7 @@
 //     | type (1) | channel (2) | size (4) | payload, size | 0xCE |
 //     +----------+-------------+----------+---------------+------+
 
+import AmqpEncoding
 package import Bytes
 
 package struct Frame {

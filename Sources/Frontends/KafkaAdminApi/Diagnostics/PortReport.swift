@@ -5,7 +5,6 @@
 // that a secured node keeps only because an older release allowed it (`.legacy`), and a remote `guest` with the default
 // password. The last one also admits OpenWire clients that send no credentials.
 
-import Amqp
 import Basics
 import Configuration
 import Environment
@@ -13,6 +12,7 @@ import KafkaApi
 import KafkaProtocol
 package import Listeners
 import MetadataService
+import QueueEngine
 package import ReplicaManagement
 
 package struct PortReport: Sendable {
@@ -53,7 +53,7 @@ package struct PortReport: Sendable {
             }
         case .amqp, .openWire, .management:
             isEncrypted = port.service == .management ? port.listener.isHttps : node.tlsListeners.contains(name)
-            let guest = AmqpServer.guestStatus(of: replicas)
+            let guest = QueueService.guestStatus(of: replicas)
             let isRemote = node[BrokerKeys.amqpGuestRemote] && !port.listener.isLoopback
             let users =
                 isEncrypted && node.requiresAuthentication(name) ? "AMQP users with a client certificate" : "AMQP users"

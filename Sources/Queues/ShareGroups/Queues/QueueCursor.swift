@@ -1,4 +1,4 @@
-// Gives AMQP message-by-message access to a queue's share partition. Kafka share consumers can read the same queue:
+// Gives the queue engine direct access to a queue's share partition. Kafka share consumers can read the same queue:
 // each record is acquired by either a member or the cursor.
 //
 // `partition.window` holds the per-record states. A ready record can be delivered now; an acquired one is unacked, with
@@ -127,20 +127,28 @@ package final class QueueCursor {
     /// The first offset from `offset` on that is waiting or acquired. It may be at the log end.
     package func firstUnfinished(from offset: Int64) -> Int64 { partition.window.firstUnfinished(from: offset) }
 
-    package func acquire(_ offset: Int64) -> Bool {
+    /// The end of the deliverable records from `offset` on that have the same state and delivery count.
+    package func endOfEqualState(at offset: Int64) -> Int64 {
+        guard offset < partition.window.endOffset else { return end }
+        return partition.window.runs.run(from: offset).map { min($0.last + 1, end) } ?? offset
+    }
+
+    /// The offsets must not extend beyond `endOfEqualState`. Returns false if they are not available.
+    package func acquire(_ offsets: Range<Int64>) -> Bool {
         hasChanged = true
-        return offset < partition.replica.log.endOffset.rawValue && partition.window.acquireForCursor(offset)
+        guard offsets.upperBound <= partition.replica.log.endOffset.rawValue else { return false }
+        return partition.window.acquireForCursor(offsets.lowerBound, count: offsets.count)
     }
 
     /// Requeues acquired records. If `wereSent` is false, the delivery does not count as an attempt.
-    package func release(_ offsets: [Int64], wereSent: Bool) {
+    package func release(_ offsets: [Range<Int64>], wereSent: Bool) {
         hasChanged = true
         partition.window.release(held: QueueCursor.ranges(offsets), wereSent: wereSent, moment: partition.moment)
     }
 
     /// Acknowledges acquired records. With a `cause`, they are dead-lettered if the share group has a dead-letter
     /// topic.
-    package func finish(_ offsets: [Int64], cause: DeadLetterCause?) {
+    package func finish(_ offsets: [Range<Int64>], cause: DeadLetterCause?) {
         hasChanged = true
         partition.window.finish(held: QueueCursor.ranges(offsets), cause: cause)
     }
@@ -165,12 +173,13 @@ package final class QueueCursor {
         partition.gaps?.recheck(below: last + 1)
     }
 
-    private static func ranges(_ offsets: [Int64]) -> [ClosedRange<Int64>] {
-        offsets.sorted().reduce(into: []) { ranges, offset in
-            if let last = ranges.last, offset <= last.upperBound + 1 {
-                ranges[ranges.count - 1] = last.lowerBound...offset
+    /// Sorts and merges nonempty ranges.
+    private static func ranges(_ offsets: [Range<Int64>]) -> [ClosedRange<Int64>] {
+        offsets.sorted { $0.lowerBound < $1.lowerBound }.reduce(into: []) { ranges, next in
+            if let last = ranges.last, next.lowerBound <= last.upperBound + 1 {
+                ranges[ranges.count - 1] = last.lowerBound...max(last.upperBound, next.upperBound - 1)
             } else {
-                ranges.append(offset...offset)
+                ranges.append(ClosedRange(next))
             }
         }
     }

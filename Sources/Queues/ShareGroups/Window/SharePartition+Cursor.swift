@@ -43,22 +43,24 @@ extension SharePartition {
         return max(offset, min(available, runs.first(.acquired, from: offset)?.first ?? endOffset))
     }
 
-    /// Returns false if the record is not available. A retry delay does not matter: a broker that reattaches may report
-    /// an ack for a record that was requeued meanwhile.
-    package mutating func acquireForCursor(_ offset: Int64) -> Bool {
-        guard let (state, count) = offset < endOffset ? state(of: offset) : (.available, 0), state == .available else {
+    /// Acquires `count` records of equal state. Returns false if they are not available. A retry delay does not matter: a
+    /// broker that reattaches may report an ack for a record that was requeued meanwhile.
+    package mutating func acquireForCursor(_ offset: Int64, count: Int = 1) -> Bool {
+        let last = offset + Int64(count - 1)
+        guard let (state, deliveryCount) = offset < endOffset ? state(of: offset) : (.available, 0), state == .available
+        else {
             return false
         }
         var held = InFlightState()
         held.state = .acquired
         held.holder = SharePartition.cursorHolder
         held.lockDeadline = .distantFuture
-        held.deliveryCount = min(count, .max - 1) + 1
+        held.deliveryCount = min(deliveryCount, .max - 1) + 1
         if offset >= endOffset {
             extend(through: offset - 1)
-            extend(through: offset, status: held)
+            extend(through: last, status: held)
         } else {
-            runs.change([offset...offset], range: { $0 }) { status, _ in
+            runs.change([offset...last], range: { $0 }) { status, _ in
                 // Keep `storage`, which marks unsaved changes, so that the next write still stores an earlier requeue.
                 held.expiry = status.expiry
                 held.storage = status.storage

@@ -3,6 +3,7 @@
 import AmqpEncoding
 import AmqpWire
 import Bytes
+import QueueEngine
 import Records
 
 /// A stream has the same commands, and the same end, wherever it is cut.
@@ -12,18 +13,22 @@ func fuzzFrames(cutAt cut: Int, _ bytes: [UInt8]) {
     precondition(commands(in: [whole]) == commands(in: [first, whole.dropFirst(first.count)]), "a cut changes nothing")
 }
 
-private func commands(in parts: [ByteSlice]) -> (count: Int, error: AmqpError.Code?) {
+private func commands(in parts: [ByteSlice]) -> (byteCount: Int, error: AmqpError.Code?) {
     var frames = FrameReader(maxFrameSize: 8192)
     var assembler = CommandAssembler(maxBodyBytes: 16 << 20)
-    var count = 0
+    var commands = CommandList()
+    var code: AmqpError.Code?
     do throws(AmqpError) {
         for var rest in parts {
-            while let frame = try frames.next(from: &rest) { if try assembler.add(frame) != nil { count += 1 } }
+            while let frame = try frames.next(from: &rest) {
+                guard let method = try assembler.add(frame, to: &commands) else { continue }
+                commands.add(method, on: 1, frameBytes: 0)
+            }
         }
     } catch {
-        return (count, error.code)
+        code = error.code
     }
-    return (count, nil)
+    return (commands.take().reduce(0) { $0 + $1.byteCount }, code)
 }
 
 func fuzzProperties(_ bytes: [UInt8]) {

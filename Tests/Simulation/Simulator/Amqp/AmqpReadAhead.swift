@@ -14,62 +14,50 @@ package final class AmqpReadAhead {
             ("share.coordinator.state.topic.num.partitions", "1"),
         ]
     }
-    private let queues: [String]
     private var isReady = false
     private var lastTag = 0
     private var unconfirmed: Set<Int> = []
 
     private var simulator: Simulator { cluster.simulator }
 
-    private init(queueCount: Int) {
-        queues = (0..<queueCount).map { "q\($0)" }
-        cluster.internet.linkRate = 1 << 30
-    }
+    private init() { cluster.internet.linkRate = 1 << 30 }
 
-    /// One connection sends a burst for each of `queueCounts`, to so many queues in turn. Returns the bytes that the
-    /// broker has read of each burst while it was cut off. The list ends before a burst that is not confirmed
-    /// afterwards.
-    package static func readCounts(queueCounts: [Int]) -> [Int] {
-        let scenario = AmqpReadAhead(queueCount: queueCounts.max() ?? 0)
+    /// Returns the bytes that the broker has read of a burst while it was cut off, or nil if the burst is not confirmed
+    /// afterward.
+    package static func readCount() -> Int? {
+        let scenario = AmqpReadAhead()
         let cluster = scenario.cluster
         let simulator = scenario.simulator
         guard cluster.start(), simulator.eventually({ cluster.image?.brokers.values.count { !$0.isFenced } == 3 })
-        else { return [] }
+        else { return nil }
         let link = AmqpLink("publisher", to: cluster.brokers[0], onEvent: scenario.handle)
-        guard simulator.eventually({ scenario.isReady && cluster.isInSync }) else { return [] }
-        var counts: [Int] = []
-        for queueCount in queueCounts {
-            guard let count = scenario.measureBurst(link, queueCount: queueCount) else { break }
-            counts.append(count)
-        }
-        return counts
+        guard simulator.eventually({ scenario.isReady && cluster.isInSync }) else { return nil }
+        return scenario.measureBurst(link)
     }
 
-    private func measureBurst(_ link: AmqpLink, queueCount: Int) -> Int? {
-        // The connection learns where its publishes go together with their confirms.
-        publish(2, link: link, queueCount: queueCount)
+    private func measureBurst(_ link: AmqpLink) -> Int? {
+        // Attach to the queue's leader before the network is partitioned.
+        publish(1, link: link)
         guard simulator.run(seconds: 60, until: { self.unconfirmed.isEmpty }) else { return nil }
         let formerCount = link.readByBrokerCount
         cluster.separate(link.broker, from: cluster.brokers, for: 300_000_000)
-        publish(AmqpReadAhead.burstCount, link: link, queueCount: queueCount)
+        publish(AmqpReadAhead.burstCount, link: link)
         var count = 0
         simulator.after(200_000_000) { count = link.readByBrokerCount - formerCount }
         return simulator.run(seconds: 60, until: { self.unconfirmed.isEmpty }) ? count : nil
     }
 
-    private func publish(_ count: Int, link: AmqpLink, queueCount: Int) {
+    private func publish(_ count: Int, link: AmqpLink) {
         let tags = lastTag + 1...lastTag + count
         lastTag = tags.upperBound
         unconfirmed.formUnion(tags)
-        link.after(0) { [queues] in
-            for tag in tags { link.publish(AmqpReadAhead.body, to: "", key: queues[tag % queueCount]) }
-        }
+        link.after(0) { for _ in tags { link.publish(AmqpReadAhead.body, to: "", key: "q") } }
     }
 
     private func handle(_ link: AmqpLink, event: AmqpLink.Event) {
         switch event {
         case .opened:
-            for queue in queues { link.call(.declareQueue, fields: .reserved.shortStrings(queue).bits(2).long([])) }
+            link.call(.declareQueue, fields: .reserved.shortStrings("q").bits(2).long([]))
             link.call(.selectConfirms, fields: AmqpFields().bits(0)) { self.isReady = true }
         case .confirmed(let last, let isMultiple, isStored: true):
             if isMultiple { unconfirmed = unconfirmed.filter { $0 > last } } else { unconfirmed.remove(last) }

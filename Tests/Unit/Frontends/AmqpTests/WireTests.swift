@@ -1,6 +1,7 @@
 import Amqp
 import Basics
 import Bytes
+import QueueEngine
 import Testing
 
 private func frame(_ kind: UInt8, channel: UInt8 = 1, _ payload: [UInt8]) -> [UInt8] {
@@ -22,17 +23,31 @@ private func publish(_ body: [UInt8], channel: UInt8 = 1, size: Int? = nil) -> [
     ] + parts
 }
 
-/// Returns the number of commands decoded from a stream that arrives in `parts`.
-private func commandCount(_ parts: [[UInt8]]) throws(AmqpError) -> Int {
+private func acknowledge(_ tag: UInt8, isMultiple: Bool = false) -> [UInt8] {
+    frame(1, [0, 60, 0, 80, 0, 0, 0, 0, 0, 0, 0, tag, isMultiple ? 1 : 0])
+}
+
+/// Decodes a stream that arrives in `parts`.
+private func commands(_ parts: [[UInt8]]) throws(AmqpError) -> [Command] {
     var frames = FrameReader(maxFrameSize: 8192)
     var assembler = CommandAssembler(maxBodyBytes: 16 << 20)
-    var count = 0
+    var commands = CommandList()
     for part in parts {
         var rest = ByteSlice(part)
-        while let frame = try frames.next(from: &rest) { if try assembler.add(frame) != nil { count += 1 } }
+        while let frame = try frames.next(from: &rest) {
+            guard let method = try assembler.add(frame, to: &commands) else { continue }
+            commands.add(method, on: 1, frameBytes: 0)
+        }
     }
-    return count
+    return commands.take()
 }
+
+/// The number of messages in each command, or 1 for a command that is not a publish.
+private func runLengths(_ parts: [[UInt8]]) throws(AmqpError) -> [Int] {
+    try commands(parts).map { if case .publish(_, let messages) = $0.operation { messages.count } else { 1 } }
+}
+
+private func commandCount(_ parts: [[UInt8]]) throws(AmqpError) -> Int { try runLengths(parts).reduce(0, +) }
 
 private func error(_ parts: [[UInt8]]) -> AmqpError.Code? {
     do {
@@ -53,6 +68,32 @@ private func error(_ parts: [[UInt8]]) -> AmqpError.Code? {
             #expect(try commandCount([Array(stream[..<split]), Array(stream[split...])]) == 2)
         }
         #expect(try commandCount(stream.map { [$0] }) == 2)
+    }
+
+    @Test func `consecutive publishes form a run, which another command or channel ends`() throws {
+        let one = publish(body)
+        #expect(try runLengths(one + one + [acknowledge(1)] + one + publish(body, channel: 2)) == [2, 1, 1, 1])
+        let flood = try commands(Array(repeatElement(one, count: 500).joined()))
+        #expect(flood.count > 1 && flood.count < 10)
+        for command in flood {
+            guard case .publish(_, let messages) = command.operation else {
+                Issue.record("expected a publish")
+                continue
+            }
+            #expect(command.byteCount == messages.map(\.pendingBytes).reduce(0, +))
+        }
+    }
+
+    @Test func `acknowledgements of consecutive tags form a run`() throws {
+        let frames = [1, 2, 3, 5, 5].map { acknowledge($0) } + [acknowledge(6, isMultiple: true), acknowledge(7)]
+        let tags = try commands(frames).map { command -> Acknowledgement.Tags in
+            if case .acknowledge(let ack) = command.operation { ack.tags } else { .all }
+        }
+        #expect(
+            tags == [
+                .run(first: 1, count: 3), .run(first: 5, count: 1), .run(first: 5, count: 1), .through(6),
+                .run(first: 7, count: 1),
+            ])
     }
 
     @Test func `frames from two channels may interleave`() throws {

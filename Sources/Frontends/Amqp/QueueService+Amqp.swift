@@ -1,0 +1,43 @@
+// Opens the AMQP 0-9-1 listeners.
+
+import Basics
+import Configuration
+import Environment
+package import Listeners
+package import MetadataService
+package import QueueEngine
+
+extension QueueService {
+    /// Opens the listeners of `martlet.amqp.listeners`. A failure is fatal only if that setting is explicit; otherwise
+    /// the listener is skipped.
+    package func startAmqp(_ listeners: Listeners) throws(StartFailure) {
+        for listener in node.configuration.amqpListeners {
+            let descriptor = ListenerDescriptor(listener.name, for: .clients, closesIdleConnections: false) {
+                AmqpSession($0, service: self)
+            }
+            do throws(StartFailure) {
+                let address = try listeners.open(
+                    descriptor, as: .amqp, for: listener, at: SocketAddress(host: listener.host, port: listener.port),
+                    on: node.network(of: listener.name))
+                node.logger.info(
+                    "broker", message: "serving AMQP 0-9-1",
+                    fields: [("listener", "\(listener.name.lowercased())://\(address)")])
+            } catch {
+                guard !node.configuration.needsAmqpListeners else { throw error }
+                guard case .network(_, let cause, _) = error, cause.kind == .addressInUse else {
+                    node.logger.warning(
+                        "broker", message: "AMQP listener disabled: check martlet.amqp.listeners",
+                        fields: [("reason", "\(error)")])
+                    continue
+                }
+                node.logger.info(
+                    "broker",
+                    message: """
+                        AMQP listener disabled: the default port is in use. Set martlet.amqp.listeners to change \
+                        the port
+                        """,
+                    fields: [("address", "\(listener.host):\(listener.port)")])
+            }
+        }
+    }
+}

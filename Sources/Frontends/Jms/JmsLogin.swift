@@ -1,0 +1,123 @@
+// Authenticates a JMS client. Its user and permissions are those of AMQP's default virtual host.
+//
+// Many ActiveMQ applications send no user name. They authenticate with their client certificate if they have one, and
+// otherwise as `guest` with the default password, subject to the usual restrictions on that account.
+
+import AmqpEncoding
+import Configuration
+import Basics
+import ClusterImage
+import Environment
+import Listeners
+import MetadataService
+import OpenWire
+import QueueEngine
+
+struct JmsLogin {
+    struct Refusal: Error {
+        /// For the log. The client is not told why a password was refused.
+        let reason: String
+        let exception: JavaException
+    }
+
+    private static let maxIdBytes = 200
+    /// The management API shows a `frame_max` for every connection.
+    private static let reportedFrameSize = 128 << 10
+
+    private let info: ConnectionInfo
+    private let server: JmsServer
+    private let transport: any Transport
+    private let loop: any EventLoop
+    private let source: AuditSource
+    private let origin: ClientOrigin
+
+    init(
+        _ info: ConnectionInfo, on connection: Connection, server: JmsServer, software: ClientSoftware?,
+        traffic: SocketTraffic
+    ) {
+        self.info = info
+        self.server = server
+        transport = connection.transport
+        loop = connection.owner.loop
+        let clientId = ShortString(truncating: info.clientId ?? "").description
+        source = AuditSource(host: transport.remoteAddress.host, listener: connection.listener.name, clientId: clientId)
+        let usesCertificate = info.user?.isEmpty ?? true && transport.principal != .anonymous
+        origin = ClientOrigin(
+            protocolName: "OpenWire", peer: transport.remoteAddress, local: transport.localAddress,
+            isEncrypted: server.node.configuration.tlsListeners.contains(connection.listener.name),
+            mechanism: usesCertificate ? "EXTERNAL" : "PLAIN", heartbeatSeconds: 0,
+            maxFrameSize: JmsLogin.reportedFrameSize,
+            properties: [
+                "connection_name": .text(clientId), "product": .text(software?.name ?? ""),
+                "version": .text(software?.version ?? ""),
+            ], connectedAt: server.node.wallClock, traffic: traffic)
+    }
+
+    /// May call back synchronously.
+    func authenticate(completion: @escaping (Result<SessionOptions, Refusal>) -> Void) {
+        let name = info.user ?? ""
+        guard name.utf8.count <= 255 else { return completion(.failure(refusal(Accounts.wrongPassword))) }
+        let credentials: Accounts.ClientCredentials =
+            if !name.isEmpty {
+                .password(user: ShortString(name.utf8), Array((info.password ?? "").utf8))
+            } else if transport.principal != .anonymous {
+                .certificate
+            } else {
+                .password(user: "guest", Array("guest".utf8))
+            }
+        let isLocal = HostAddress(transport.remoteAddress.host)?.isLoopback ?? false
+        switch Accounts(server.service.replicas).authenticate(
+            credentials, principal: transport.principal, isLocal: isLocal)
+        {
+        case .accepted(let user): completion(admit(user))
+        case .refused(let reason): completion(.failure(refusal(reason)))
+        case .needsVerification(let user, let verify):
+            let finish = Confined(
+                { (isAccepted: Bool) in completion(isAccepted ? admit(user) : .failure(refusal(Accounts.wrongPassword)))
+                }, to: loop)
+            server.node.environment.pool(for: .authentication).run {
+                let isAccepted = verify()
+                finish.confinement.post { finish.value(isAccepted) }
+            }
+        }
+    }
+
+    private func refusal(_ reason: String) -> Refusal {
+        AmqpAudit(log: server.node.audit, user: ShortString(truncating: info.user ?? ""), source: source)
+            .recordRefusedLogin(request: "ConnectionInfo", reason: reason)
+        let problem =
+            info.user?.isEmpty ?? true
+            ? "this broker requires a user name and password" : "the user name or password is invalid"
+        return Refusal(reason: reason, exception: .security(problem))
+    }
+
+    private func admit(_ user: ShortString) -> Result<SessionOptions, Refusal> {
+        let accounts = Accounts(server.service.replicas)
+        var options = SessionOptions(
+            user: user, virtualHost: accounts.defaultVirtualHost, isTrusted: accounts.isTrusted(user))
+        options.origin = origin
+        // Clients prefetch messages for any length of time.
+        options.hasConsumerTimeout = false
+        // See `HeldSends`.
+        options.flowControl = .byFrontend
+        // `JmsProducers` checks the permission for a scheduled message's destination.
+        options.uncheckedExchanges = JmsNames.delayedExchanges
+        options.audit = AmqpAudit(log: server.node.audit, user: user, source: source)
+        let error = accounts.admissionError(options)
+        options.audit?.record(
+            "CONNECT", resource: .virtualHost(options.virtualHost), request: "ConnectionInfo",
+            isAllowed: error == nil,
+            rule: error?.explanation ?? "vhost access")
+        let exception: JavaException? =
+            if let error {
+                .security(error.explanation)
+            } else if let blockers = server.node.blockedFeatures[.amqpSelectors], blockers.isConfirmed {
+                .jms("JMS clients cannot connect until \(blockers.enablingCondition)")
+            } else if info.connection.name.utf8.count > JmsLogin.maxIdBytes {
+                .jms("the connection ID is longer than \(JmsLogin.maxIdBytes) bytes")
+            } else {
+                nil
+            }
+        return exception.map { .failure(Refusal(reason: $0.message, exception: $0)) } ?? .success(options)
+    }
+}

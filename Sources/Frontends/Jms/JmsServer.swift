@@ -1,0 +1,41 @@
+// The entry point for ActiveMQ's JMS clients, which share the queues and users of AMQP clients: their listeners, and the
+// state that all event loops share.
+
+import Basics
+import Configuration
+import Environment
+package import Listeners
+package import MetadataService
+package import QueueEngine
+
+/// Thread-safe.
+package final class JmsServer: Sendable {
+    let service: QueueService
+    /// For `HeldSends`.
+    let heldSendMemory: MessageMemory
+    let detachedSends = DetachedSends()
+
+    package init(_ service: QueueService) {
+        self.service = service
+        let configuredBytes = service.node.configuration[BrokerKeys.amqpQueuesMaxBytes]
+        heldSendMemory = MessageMemory(
+            max: configuredBytes > 0 ? max(configuredBytes, 2 * HeldSends.maxUnboundedBytes) : nil,
+            budget: service.node.memory)
+    }
+
+    var node: NodeContext { service.node }
+
+    /// Opens the listeners of `martlet.openwire.listeners`. That setting has no default, so every failure is fatal.
+    package func start(_ listeners: Listeners) throws(StartFailure) {
+        for listener in node.configuration.openWireListeners {
+            let descriptor = ListenerDescriptor(listener.name, for: .clients, closesIdleConnections: false) {
+                OpenWireSession($0, server: self)
+            }
+            let address = try listeners.open(
+                descriptor, as: .openWire, for: listener, at: SocketAddress(host: listener.host, port: listener.port),
+                on: node.network(of: listener.name))
+            let scheme = node.configuration.tlsListeners.contains(listener.name) ? "ssl" : "tcp"
+            node.logger.info("broker", message: "serving OpenWire", fields: [("listener", "\(scheme)://\(address)")])
+        }
+    }
+}

@@ -1,0 +1,40 @@
+// The two ways in which a front end extends the engine without the engine knowing it.
+
+package import AmqpEncoding
+package import Basics
+package import Selectors
+
+/// A front end's state on one event loop. `LoopEngine.frontend` creates it on first use.
+package protocol LoopFrontend: AnyObject {
+    init(_ engine: LoopEngine)
+    /// New metadata has added, changed or removed these queues.
+    func updateQueues(_ ids: Set<Uuid>)
+    /// Receives each of `ClusterQueries`, including those with keys that the engine does not know.
+    func handle(query: FieldTable)
+    /// The node has stopped.
+    func close()
+}
+
+extension LoopFrontend {
+    package func updateQueues(_ ids: Set<Uuid>) {}
+    package func handle(query: FieldTable) {}
+    package func close() {}
+}
+
+/// A message that a selector examines.
+package enum SelectorSubject {
+    /// For a consumer's selector.
+    case queued(QueuedMessage, in: ShortString)
+    /// For a binding's selector.
+    case published(Properties, key: ShortString)
+}
+
+/// Rules that one front end defines, but that apply to the clients of all.
+package protocol QueueConventions: Sendable {
+    /// The value of a selector field that is not stored in the message, or nil if the field is stored. `subject` may
+    /// have to decode the message.
+    func derivedValue(of field: SelectorName.Field, in subject: () -> SelectorSubject) -> SelectorValue?
+
+    /// The binding that a new queue in the default virtual host gets because of its name.
+    func implicitBinding(ofQueue name: ShortString) -> BindingDeclaration?
+}

@@ -1,0 +1,106 @@
+// Limits the memory that one event loop's `QueueLog`s use for cached chunks and for reads in progress.
+//
+// The size of a batch is unknown until it is read. A read on the thread pool therefore starts with a small allowance,
+// and is repeated with a large one if that is not enough. The two kinds wait separately, so that queues with large
+// messages do not delay the others.
+//
+// Owner: the engine's event loop.
+
+import Synchronization
+import Basics
+import Environment
+import MetadataService
+
+final class QueueReadCache {
+    /// The raw value is the memory that a read reserves.
+    enum ReadSize: Int {
+        case small = 524_288
+        case large = 16_777_216
+
+        /// This many reads may run on the broker even if the budget is spent.
+        fileprivate var guaranteedCount: Int { self == .small ? 8 : 1 }
+    }
+
+    private unowned let engine: LoopEngine
+    private let memory: MemoryBudget
+    /// The logs that have used their caches in the last second, in eviction order.
+    private var logs: Deque<QueueLog> = []
+    private var waitingReads: [ReadSize: Deque<() -> Void>] = [:]
+    /// Reads that finish on other loops are noticed only by polling.
+    private lazy var timer = EarliestTimer(on: engine.loop) { [weak self] in
+        self?.startReads(.small)
+        self?.startReads(.large)
+    }
+    var cachedBytes = 0 {
+        didSet { memory.reserve(cachedBytes - oldValue, for: .reads) }
+    }
+
+    init(_ engine: LoopEngine) {
+        self.engine = engine
+        memory = engine.node.memory
+    }
+
+    private var maxBytes: Int { min(32 << 20, memory.limit(of: .reads) / 2) / engine.loopCount }
+    var logCount: Int { logs.count }
+
+    /// Registers a log that has cached a chunk, and makes room by evicting other logs' chunks. Its own stay even if they
+    /// exceed the limit, because reading a huge batch again for each of its messages would be far too slow.
+    func didCache(in log: QueueLog) {
+        if !exchange(&log.isInCache, with: true) {
+            if logs.isEmpty { engine.after(.seconds(1), action: evictUnused) }
+            logs.append(log)
+        }
+        for _ in 0..<logs.count {
+            guard cachedBytes > maxBytes, let oldest = logs.popFirst() else { return }
+            if oldest !== log { oldest.evictAll() }
+            logs.append(oldest)
+        }
+    }
+
+    private func evictUnused() {
+        for log in logs where !exchange(&log.wasUsed, with: false) {
+            log.evictAll()
+            log.isInCache = false
+        }
+        logs.removeAll { !$0.isInCache }
+        if !logs.isEmpty { engine.after(.seconds(1), action: evictUnused) }
+    }
+
+    /// Runs `start` when memory is available. `finishRead` must follow.
+    func beginRead(_ size: ReadSize, start: @escaping () -> Void) {
+        waitingReads[size, default: []].append(start)
+        startReads(size)
+    }
+
+    func finishRead(_ size: ReadSize) {
+        addRunning(-1, size: size)
+        memory.release(size.rawValue, for: .reads)
+        startReads(size)
+    }
+
+    private func startReads(_ size: ReadSize) {
+        while waitingReads[size]?.isEmpty == false {
+            guard addRunning(1, size: size) <= size.guaranteedCount || memory.allows(size.rawValue, for: .reads) else {
+                addRunning(-1, size: size)
+                return timer.set(engine.loop.now + MemoryBudget.retryDelay)
+            }
+            memory.reserve(size.rawValue, for: .reads)
+            waitingReads[size]?.popFirst()?()
+        }
+    }
+
+    /// Returns the number of reads of this size that are then running on the broker.
+    @discardableResult
+    private func addRunning(_ count: Int, size: ReadSize) -> Int {
+        switch size {
+        case .small: engine.shared.smallReadCount.add(count, ordering: .relaxed).newValue
+        case .large: engine.shared.largeReadCount.add(count, ordering: .relaxed).newValue
+        }
+    }
+
+    func close() {
+        logs = []
+        waitingReads = [:]
+        timer.cancel()
+    }
+}

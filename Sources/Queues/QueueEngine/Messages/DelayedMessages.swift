@@ -1,0 +1,183 @@
+// Implements `x-delayed-message` exchanges. A message with an `x-delay` header is stored in a delay log (a partition of
+// the internal topic for its due day). When it is due, that log's leader releases it by calling `route`, which uses the
+// bindings at that time. Its record has an extra header, `amqp-wait`:
+//
+//     virtual host (short string) | exchange (short string) | routing keys, including BCC (short strings)
+//
+// Topic-backed queues deduplicate by the release's producer ID and sequence number, and the delay log records which
+// of them an unfinished release has reached. A temporary queue can get a duplicate if the delay log's leader changes during the release.
+//
+// Owner: the engine's event loop.
+
+import AmqpEncoding
+import Basics
+import Bytes
+import DataPath
+import DelayedDelivery
+import Environment
+import MetadataService
+import Records
+
+final class DelayedMessages {
+    static let headerName = "amqp-wait"
+    /// Messages are added to a delayed batch until it reaches this size.
+    private static let targetBatchBytes = 1 << 20
+    /// How long a commit's messages wait for a delay log, such as one with a full disk.
+    private static let commitTimeout = Duration.seconds(600)
+    /// A release that is not retried for this long has moved to another leader.
+    private static let progressLifetime = Duration.seconds(300)
+
+    private struct ReleaseId: Hashable {
+        var producerId: Int64
+        var sequence: Int32
+    }
+
+    private struct Item {
+        let message: Message
+        let due: Timestamp
+        let wait: ByteSlice
+        let isInCommit: Bool
+        let completion: (PublishOutcome) -> Void
+    }
+
+    private unowned let engine: LoopEngine
+    /// Messages accumulating for each exchange that has a batch in flight.
+    private var waiting: [Uuid: Deque<Item>] = [:]
+    private var producerId: Int64?
+    private var sequence: Int32 = 0
+    private var unfinishedReleases: [ReleaseId: DelayedFanout.Progress] = [:]
+    private var isSweepScheduled = false
+
+    init(_ engine: LoopEngine) { self.engine = engine }
+
+    // MARK: Storing
+
+    func dueTime(after delay: Route.Delay) -> Timestamp {
+        // Add 1 because the clock truncates to milliseconds.
+        Timestamp(milliseconds: engine.node.wallClock.milliseconds + Int64(delay.milliseconds) + 1)
+    }
+
+    func add(_ message: Message, delay: Route.Delay, isInCommit: Bool, completion: @escaping (PublishOutcome) -> Void) {
+        var properties = message.properties
+        // Negate the delay, as RabbitMQ does, so that the message is not delayed again.
+        properties.headers?[Exchange.delayHeader] = .long(-delay.milliseconds)
+        var writer = ByteWriter(capacity: 128)
+        for name in [delay.exchange.declaration.host, delay.exchange.name] + delay.keys {
+            writer.write(shortString: name)
+        }
+        guard
+            let delayedMessage = try? Message(
+                exchange: message.exchange, keys: message.keys, properties: properties, body: message.body,
+                from: message.source)
+        else { return completion(.failed) }
+        let due = dueTime(after: delay)
+        let id = delay.exchange.id
+        let isFirst = waiting[delay.exchange.id] == nil
+        waiting[id, default: []].append(
+            Item(
+                message: delayedMessage, due: due, wait: writer.finishSlice(), isInCommit: isInCommit,
+                completion: completion))
+        if isFirst { engine.after(.zero) { self.send(id) } }
+    }
+
+    /// Stores the next batch for exchange `id`. All messages in a batch are due on the same day.
+    private func send(_ id: Uuid) {
+        guard let first = waiting[id]?.first else {
+            waiting[id] = nil
+            return
+        }
+        guard let producerId else {
+            return engine.producerIds.next { [self, engine] allocatedId in
+                producerId = producerId ?? allocatedId
+                guard !engine.isClosed else { return }
+                if producerId == nil {
+                    finish([], of: id, result: .failed)
+                } else {
+                    send(id)
+                }
+            }
+        }
+        var items: [Item] = []
+        var memoryBytes = 0
+        while memoryBytes < DelayedMessages.targetBatchBytes, let next = waiting[id]?.first,
+            DueDay(of: next.due) == DueDay(of: first.due)
+        {
+            items.append(next)
+            memoryBytes += next.message.memoryBytes + next.wait.count
+            waiting[id]?.removeFirst()
+        }
+        var builder = RecordBatchBuilder(capacity: memoryBytes)
+        sequence = BatchHeader.sequence(sequence, advancedBy: 1)
+        builder.producerId = producerId
+        builder.producerEpoch = 0
+        builder.baseSequence = sequence
+        for item in items {
+            item.message.append(
+                to: &builder, at: item.due, adding: [RecordHeader(key: DelayedMessages.headerName, value: item.wait)])
+        }
+        let delayedBatch = DelayedBatch(
+            builder.finishUncompressed(), for: DelayTarget(exchange: id), metadataOffset: engine.table.endOffset,
+            sentAt: engine.node.wallClock)
+        let timeout = items.contains(where: \.isInCommit) ? DelayedMessages.commitTimeout : QueueHandle.timeout
+        engine.delays.store([delayedBatch], within: timeout) { [self, engine] in
+            if !engine.isClosed { finish(items, of: id, result: $0) }
+        }
+    }
+
+    /// A failure also fails the messages queued behind `items`, since each batch would wait for the same timeout.
+    /// Those of commits get their own attempt. A refusal affects only the due day of `items`.
+    private func finish(_ items: [Item], of id: Uuid, result: DelayStoreResult) {
+        let isStored = result == .stored
+        var failed: [Item] = []
+        if result == .failed {
+            // Without a producer ID, there are no `items`, and no attempt is possible.
+            for item in waiting.updateValue([], forKey: id) ?? [] {
+                if item.isInCommit, !items.isEmpty { waiting[id]?.append(item) } else { failed.append(item) }
+            }
+        }
+        if !isStored {
+            engine.logger.warning(
+                "connection",
+                message:
+                    """
+                    failed to write delayed AMQP messages to the delay log; publishers in confirm mode receive \
+                    basic.nack
+                    """,
+                atMostEvery: .seconds(10))
+        }
+        for item in items + failed { item.completion(isStored ? .stored : .failed) }
+        // A refusal can be immediate, so calling `send` directly could recurse once for each waiting message.
+        if isStored { send(id) } else { engine.after(.zero) { self.send(id) } }
+        engine.wake()
+    }
+
+    // MARK: Routing
+
+    /// Makes one attempt to route due messages to their queues; see `LoopDelays.Router`.
+    func route(_ release: ExchangeRelease, completion: @escaping (DelayReply, Set<Uuid>) -> Void) {
+        guard !engine.isClosed, engine.hasControllerSession, engine.table.endOffset >= release.metadataOffset else {
+            return completion(.retry, [])
+        }
+        let id = ReleaseId(producerId: release.batch.header.producerId, sequence: release.batch.header.baseSequence)
+        let progress = unfinishedReleases[id] ?? DelayedFanout.Progress(at: engine.loop.now)
+        progress.servedDurableQueues.formUnion(release.servedQueues)
+        unfinishedReleases[id] = progress
+        scheduleSweep()
+        let fanout = DelayedFanout(release.batch, exchangeId: release.exchangeId, progress: progress, engine: engine) {
+            [self] reply in
+            if reply == .done { unfinishedReleases[id] = nil }
+            completion(reply, progress.servedDurableQueues)
+        }
+        fanout.scheduleStep()
+    }
+
+    private func scheduleSweep() {
+        guard !unfinishedReleases.isEmpty, !exchange(&isSweepScheduled, with: true) else { return }
+        engine.after(DelayedMessages.progressLifetime) { [self] in
+            isSweepScheduled = false
+            let now = engine.loop.now
+            unfinishedReleases = unfinishedReleases.filter { now - $1.lastUsed < DelayedMessages.progressLifetime }
+            scheduleSweep()
+        }
+    }
+}

@@ -1,0 +1,160 @@
+// Validates a channel's publishes, checks their permissions and finds their destinations.
+//
+// Publishers often repeat an exchange and a routing key. The last route is therefore reused, along with its permission
+// checks, until the cluster metadata changes.
+//
+// Owner: the connection's event loop.
+
+package import AmqpEncoding
+import Bytes
+import Basics
+
+package final class PublishRouter {
+    /// Bounds the memory that an idle channel keeps.
+    private static let maxCachedQueues = 16
+    /// Limits a run's messages times its destinations, because flow control can stop a publisher only between runs.
+    private static let maxCopiesPerRun = 256
+
+    private struct CachedRoute {
+        let publication: Publication
+        let metadataEnd: Offset
+        let route: Route
+    }
+
+    private let client: QueueSession
+    private let engine: LoopEngine
+    private var cached: CachedRoute?
+
+    package init(for client: QueueSession) {
+        self.client = client
+        engine = client.engine
+    }
+
+    /// Routes the first message, and those after it that have the same route. Throws only for the first. `replyAddress`
+    /// is that of the channel's direct reply-to consumer, if it has one.
+    package func route(_ messages: ArraySlice<Message>, as publication: Publication, replyAddress: ShortString?)
+        throws(QueueError) -> RoutedRun
+    {
+        let known = cachedRoute(of: publication)
+        if known == nil { try checkExchange(of: publication) }
+        let published = messages[messages.startIndex]
+        let (first, extraKeys) = try prepare(published, replyAddress: replyAddress)
+        let route =
+            if let known, extraKeys.isEmpty { known } else {
+                try findRoute(of: publication, extraKeys: extraKeys, properties: published.properties)
+            }
+        let isShared = extraKeys.isEmpty && route.dependsOnlyOnKeys
+        let maxCount = isShared ? max(1, PublishRouter.maxCopiesPerRun / max(1, route.destinationCount)) : 1
+        var run: [Message] = []
+        run.reserveCapacity(min(maxCount, messages.count))
+        run.append(first)
+        for message in messages.prefix(maxCount).dropFirst() {
+            // An invalid message ends the run, and fails when it is the first.
+            guard let next = try? prepare(message, replyAddress: replyAddress), next.extraKeys.isEmpty else { break }
+            run.append(next.stored)
+        }
+        return RoutedRun(messages: run, isMandatory: publication.isMandatory, route: route)
+    }
+
+    /// Validates a message. Returns the form in which queues store it, and its CC and BCC keys.
+    private func prepare(_ message: Message, replyAddress: ShortString?) throws(QueueError) -> (
+        stored: Message, extraKeys: [ShortString]
+    ) {
+        guard message.body.count <= engine.maxMessageBytes else {
+            throw engine.refuseMessage(ofSize: UInt64(message.body.count))
+        }
+        let properties = message.properties
+        try validate(properties, hasReplyConsumer: replyAddress != nil)
+        guard properties.has(.headers) || properties.repliesDirectly else { return (message, []) }
+        let ccKeys = try keys(in: "CC", of: properties)
+        let extraKeys = try ccKeys + keys(in: "BCC", of: properties)
+        return (try stored(message, ccKeys: ccKeys, replyAddress: replyAddress), extraKeys)
+    }
+
+    private func cachedRoute(of publication: Publication) -> Route? {
+        cached?.metadataEnd == engine.table.endOffset && cached?.publication == publication ? cached?.route : nil
+    }
+
+    private func findRoute(of publication: Publication, extraKeys: [ShortString], properties: Properties)
+        throws(QueueError) -> Route
+    {
+        let name = publication.exchange
+        let keys = [publication.key] + extraKeys
+        try client.permissions.require(.write, keys: keys, of: name, for: .basicPublish)
+        let route = client.virtualHost.route(
+            from: name, keys: keys, properties: properties, conventions: engine.conventions,
+            steps: &engine.work.routingSteps)
+        guard route.selectorSteps <= BindingSelector.maxStepsPerRoute else {
+            throw QueueError(
+                .preconditionFailed,
+                explanation: "the bindings' selectors need too many steps for this message: shorten its headers")
+        }
+        if extraKeys.isEmpty, route.dependsOnlyOnKeys, route.queues.count <= PublishRouter.maxCachedQueues {
+            cached = CachedRoute(publication: publication, metadataEnd: engine.table.endOffset, route: route)
+        }
+        return route
+    }
+
+    func checkExchange(of publication: Publication) throws(QueueError) {
+        guard !client.options.uncheckedExchanges.contains(publication.exchange) else { return }
+        try client.permissions.require(.write, subject: .exchange(publication.exchange), for: .basicPublish)
+        guard !publication.exchange.isEmpty else { return }
+        let exchange = try client.virtualHost.exchange(publication.exchange)
+        if exchange.declaration.isInternal {
+            throw QueueError(.accessDenied, explanation: "cannot publish to internal \(exchange.title)")
+        }
+    }
+
+    private func validate(_ properties: Properties, hasReplyConsumer: Bool) throws(QueueError) {
+        if let user = properties[.userId], user != client.options.user, !client.options.isImpersonator {
+            throw QueueError(
+                .preconditionFailed,
+                explanation: "user_id property set to '\(user)' but authenticated user was '\(client.options.user)'")
+        }
+        if let text = properties[.expiration] {
+            let time = Int(text.description)
+            if !(0...Message.maxTtlMilliseconds).contains(time ?? -1) {
+                let term = time.map { "{\($0 < 0 ? "value_negative" : "value_too_large"),\($0)}" } ?? "no_integer"
+                throw QueueError(.preconditionFailed, explanation: "invalid expiration '\(text)': \(term)")
+            }
+        }
+        if properties.repliesDirectly, !hasReplyConsumer {
+            throw QueueError(.preconditionFailed, explanation: "fast reply consumer does not exist")
+        }
+    }
+
+    /// The message as queues store it: with its CC keys, without its BCC header, and with the channel's reply address
+    /// in place of the direct reply-to pseudo-queue.
+    private func stored(_ published: Message, ccKeys: [ShortString], replyAddress: ShortString?) throws(QueueError)
+        -> Message
+    {
+        var properties = published.properties
+        let hasBcc = properties.header("BCC") != nil
+        let isRepublished = properties.header("x-death") != nil
+        guard hasBcc || isRepublished || properties.repliesDirectly || !ccKeys.isEmpty else { return published }
+        if hasBcc { properties.headers?["BCC"] = nil }
+        if properties.repliesDirectly { properties[.replyTo] = replyAddress }
+        return try Message(
+            exchange: published.exchange, keys: published.keys + ccKeys, properties: properties, body: published.body,
+            from: isRepublished ? .republished : .amqp)
+    }
+
+    private func keys(in header: String, of properties: Properties) throws(QueueError) -> [ShortString] {
+        guard let value = properties.header(header) else { return [] }
+        guard case .array(let keys) = value, keys.count < VirtualHost.maxKeys / 2 else {
+            throw QueueError(
+                .preconditionFailed,
+                explanation:
+                    """
+                    invalid message: {unacceptable_type_in_header,\"\(header)\",\(value.typeName)}; expected an \
+                    array of fewer than \(VirtualHost.maxKeys / 2) keys
+                    """
+            )
+        }
+        return keys.compactMap(\.shortString)
+    }
+}
+
+extension Properties {
+    fileprivate var repliesDirectly: Bool { has(.replyTo) && self[.replyTo] == SessionChannel.replyQueue }
+}

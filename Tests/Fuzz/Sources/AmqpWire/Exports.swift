@@ -1,1 +1,0 @@
-../../../../Sources/Frontends/Amqp/Exports.swift

@@ -1,0 +1,1 @@
+../../../../Sources/Queues/QueueEngine/Interface/Declarations.swift
