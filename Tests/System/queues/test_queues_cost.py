@@ -7,14 +7,15 @@ import struct
 
 import pytest
 from cost_fixtures import Peer
-from callgrind_broker import CallgrindBroker
+from callgrind_broker import ManualClockBroker, cheapest
 from harness import until
 from share_groups import martlet
 from wide_requests import uvarint
 
 pytestmark = pytest.mark.production_build
 
-ROUNDS = 50
+SAMPLES = 3
+ROUNDS = 25
 
 
 def compact_string(value):
@@ -51,29 +52,34 @@ class Member(Peer):
         assert response[5:7] == bytes(2) and response.split(self.topic)[1][5:7] == bytes(2), response
 
 
+def fragmented_queue(broker, runs):
+    """Creates a queue with `runs` runs, and returns a workload that acknowledges ROUNDS records in the middle, one by one."""
+    middle, reserved = runs // 4 * 2, SAMPLES * ROUNDS
+    count = runs + reserved
+    member = Member(broker, f"runs{runs:05}", count)
+    # Acknowledge every other record, except for those reserved for the workload.
+    member.accept(*range(1, middle, 2), *range(middle + reserved + 1, count, 2))
+    offsets = itertools.count(middle)
+
+    def acknowledge():
+        for _ in range(ROUNDS):
+            member.accept(next(offsets))
+            broker.wait_until_idle()
+
+    return acknowledge
+
+
 def test_acknowledgement_cost_is_the_same_with_10_and_10000_offset_ranges(tmp_path):
-    broker = CallgrindBroker(tmp_path / "data", "share.coordinator.state.topic.num.partitions=1", "offsets.topic.num.partitions=1",
-                           "martlet.threads=1",
-                           "group.share.max.partition.max.record.locks=10000", "group.share.max.record.lock.duration.ms=3600000")
-    broker.launch()
-    found = {}
-    try:
-        for runs in (10, 10_000):
-            # Acknowledge every other record, except for a range in the middle that the measured requests acknowledge
-            # one by one.
-            middle, count = runs // 4 * 2, runs + 8 * ROUNDS
-            member = Member(broker, f"runs{runs}", count)
-            member.accept(*range(1, middle, 2), *range(middle + 8 * ROUNDS + 1, count, 2))
-            offsets, parts = itertools.count(middle), []
-            for _ in range(8):
-                before = broker.counts()
-                for _ in range(ROUNDS):
-                    member.accept(next(offsets))
-                after = broker.counts()
-                parts.append((after[0], after[1] - before[1], after[2] - before[2]))
-            found[runs] = tuple(round(min(counts) / ROUNDS, 1) for counts in zip(*parts))
-    finally:
-        broker.kill()
-    print(found)
-    (instructions, calls, copied), large = found[10], found[10_000]
-    assert large[0] <= instructions * 1.1 and large[1] <= calls + 1 and large[2] <= copied * 1.1, found
+    settings = [
+        "share.coordinator.state.topic.num.partitions=1", "offsets.topic.num.partitions=1", "martlet.threads=1",
+        "group.share.max.partition.max.record.locks=10000", "group.share.max.record.lock.duration.ms=3600000"]
+    with ManualClockBroker(tmp_path / "data", *settings) as broker:
+        workloads = [fragmented_queue(broker, runs) for runs in (10, 10_000)]
+        broker.start_counting()
+        samples = [[broker.measure(work, ROUNDS) for _ in range(SAMPLES)] for work in workloads]
+    print(*samples, sep="\n")
+    small, large = map(cheapest, samples)
+    # The larger window costs about 8% more, because its runs are stored in a tree instead of a single page.
+    assert large.instructions <= small.instructions * 1.1
+    assert large.system_calls <= small.system_calls + 1
+    assert large.copied_bytes <= small.copied_bytes * 1.1

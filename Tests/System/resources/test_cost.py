@@ -1,6 +1,7 @@
 """The broker's cost per produced batch, fetch and heartbeat, in instructions, system calls and copied bytes.
 
-Costs are counted rather than timed, so machine load does not affect them. Each has an upper bound to catch regressions.
+Costs are counted rather than timed, and the broker's clock is stopped, so machine load does not affect them. Each has an upper
+bound to catch regressions.
 """
 import gzip
 import struct
@@ -8,16 +9,18 @@ import subprocess
 
 import pytest
 from cost_fixtures import Peer, array, batch, data, text
-from callgrind_broker import TIMEOUT, CallgrindBroker
-from harness import BINARY, ROOT, resume_process, pause, until
+from callgrind_broker import TIMEOUT, ManualClockBroker, check_bounds
+from harness import BINARY, ROOT, until
 
 pytestmark = pytest.mark.production_build
 
-# Per-request limits: (instructions, system calls, bytes copied). About 5% above the cost measured on a busy machine.
+# Per-request limits: (instructions, system calls, bytes copied). About 5% above the measured cost.
+# A heartbeat takes 1.2 to 2 system calls, depending on how often the two event loops must wake each other.
 BOUNDS = {
-    "produce": (20_600, 5, 1_000), "fetch": (16_300, 6, 500), "heartbeat": (4_400, 2, 80),
-    "fetch through the index file": (22_000, 7, 900), "produce and waiting fetch": (51_200, 9, 2_500)}
-SAMPLES = 14
+    "produce": (21_200, 4.4, 950), "fetch": (16_500, 6.4, 300), "heartbeat": (4_150, 3, 40),
+    "fetch through the index file": (21_600, 7.5, 700), "produce and waiting fetch": (52_200, 8.7, 2_400)}
+# The first sample warms up the code, and a later one may include a rare timer when it advances the clock.
+SAMPLES = 5
 ROUNDS = 25
 
 
@@ -94,18 +97,20 @@ def requests(broker):
     def repeat(*request):
         for _ in range(ROUNDS):
             peer.send_request(*request)
+            broker.wait_until_idle()
 
     def send_heartbeats():
         """Sends all heartbeats at once, as many members would. The broker defers reads on these connections, so sequential
         heartbeats would mostly measure its background work between reads.
         """
-        # Suspend the broker, so that the heartbeats arrive together even if a busy machine sends them slowly.
-        pause(broker.process)
+        with broker.suspended():
+            for member in members:
+                member.send(12, 1, member.identity)
+        # A heartbeat and its response may each wait this long to pass between the event loops.
+        for _ in range(2):
+            broker.advance_clock(50)
         for member in members:
-            member.send(12, 1, member.identity)
-        resume_process(broker.process)
-        for member in members:
-            member.read_response()
+            assert member.read_response()[4:6] == bytes(2)
 
     return {
         "produce": lambda: repeat(0, 3, produce), "fetch": lambda: repeat(1, 4, fetch(0, 0, "s")),
@@ -120,35 +125,22 @@ def long_poll_requests(broker):
         last, = struct.unpack(">q", peer.send_request(0, 3, produce)[17:25])
         for offset in range(last + 1, last + 1 + ROUNDS):
             reader.send(1, 4, fetch(offset, 30_000))
+            broker.wait_until_idle()
             peer.send_request(0, 3, produce)
             assert reader.read_response().endswith(b"x" * 100 + b"\0")
+            broker.wait_until_idle()
 
     return {"produce and waiting fetch": follow}
-
-
-def is_within_bounds(name, costs):
-    return all(cost <= bound for cost, bound in zip(costs, BOUNDS[name]))
 
 
 # With one event loop, the Fetch request is always read before the produced batch is appended.
 @pytest.mark.parametrize("counted, settings", [(requests, ()), (long_poll_requests, ("martlet.threads=1",))])
 def test_produce_fetch_and_heartbeat_costs_do_not_regress(tmp_path, counted, settings):
-    broker = CallgrindBroker(tmp_path / "data", *settings)
-    broker.launch()
-    found = {}
-    for name, make_requests in counted(broker).items():
-        samples = []
-        # The cheapest sample includes the least background work. A busy machine needs more samples.
-        while len(samples) < SAMPLES or (len(samples) < 5 * SAMPLES and not is_within_bounds(name, found[name])):
-            before = broker.counts()
-            make_requests()
-            after = broker.counts()
-            samples.append((after[0], after[1] - before[1], after[2] - before[2]))
-            found[name] = tuple(round(min(counts) / ROUNDS, 1) for counts in zip(*samples))
-    broker.kill()
-    print(found)
-    for name, costs in found.items():
-        assert is_within_bounds(name, costs), f"{name} costs {costs}, and may cost {BOUNDS[name]}"
+    with ManualClockBroker(tmp_path / "data", *settings) as broker:
+        workloads = counted(broker)
+        broker.start_counting()
+        samples = {name: [broker.measure(work, ROUNDS) for _ in range(SAMPLES)] for name, work in workloads.items()}
+    check_bounds(samples, BOUNDS)
 
 
 def test_functions_in_the_link_order_file_exist():

@@ -1,68 +1,180 @@
 """Brokers that run under Valgrind, whose instruction counts do not depend on machine load."""
+import contextlib
+import pathlib
 import platform
 import re
 import shutil
-import struct
+import socket
 import subprocess
+import time
+import typing
 
 import pytest
-from harness import BINARY, SUPPORT, Broker, until
+from harness import BINARY, SUPPORT, Broker, pause, resume_process, until
 
-# In seconds. A start under Valgrind takes seven seconds of CPU time on one thread, which may get only a tenth of a core while
+# In seconds. A start under Valgrind takes a few seconds of CPU time on one thread, which may get only a tenth of a core while
 # other tests run clusters and JVMs.
 TIMEOUT = 300
 
 
+class Cost(typing.NamedTuple):
+    instructions: float
+    system_calls: float
+    copied_bytes: float
+
+
+def cheapest(samples):
+    """Returns the minimum of each count, which excludes one-time work such as lazy initialization and the growth of a buffer."""
+    return Cost(*map(min, zip(*samples)))
+
+
+def check_bounds(samples, bounds):
+    """Prints the cost of each workload, and checks its cheapest sample. Both arguments are keyed by workload name."""
+    exceeded = []
+    for name, costs in samples.items():
+        cost = cheapest(costs)
+        print(f"{name}: {cost}; instructions of each sample: {[sample.instructions for sample in costs]}")
+        if any(count > bound for count, bound in zip(cost, bounds[name], strict=True)):
+            exceeded.append(f"{name} costs {cost}, and may cost {bounds[name]}")
+    assert not exceeded
+
+
 class CallgrindBroker(Broker):
-    """A broker under Callgrind. System calls and copied bytes are counted as well as instructions."""
+    """A broker under Callgrind, which the test controls through callgrind_preload.c."""
+
+    # Valgrind cannot always read the debug information. Use --strip-debug to keep the function names for callgrind_annotate.
+    STRIP_OPTION = "--strip-all"
 
     def __init__(self, directory, *settings, options=()):
         if platform.machine() != "x86_64" or not shutil.which("valgrind"):
             pytest.skip("the counts are those of valgrind on x86_64")
         super().__init__(directory, settings)
         self.options = options
-        self.calls = directory.parent / "calls"
-        self.copied = directory.parent / "copied"
+        self.valgrind_log = directory.parent / "valgrind.log"
         self.profile = directory.parent / "profile"
         self.dumps = 0
+        self.control = None
+        self.copied_bytes = 0
+
+    def __enter__(self):
+        try:
+            self.launch()
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_):
+        if self.is_running():
+            self.kill()
 
     def launch(self):
-        # Strip the debug information, which Valgrind cannot always read.
         program = self.directory.parent / "martlet"
-        subprocess.run(["strip", "-o", program, BINARY], check=True)
-        counter = self.directory.parent / "copied_bytes.so"
-        source = SUPPORT / "copied_bytes.c"
-        subprocess.run(["gcc", "-O1", "-fno-builtin", "-shared", "-fPIC", "-o", counter, source], check=True)
-        self.process = subprocess.Popen(
-            ["valgrind", "--tool=callgrind", "--trace-syscalls=yes", f"--log-file={self.calls}",
-             f"--callgrind-out-file={self.profile}", *self.options, program, "broker",
-             "--set", f"listeners=PLAINTEXT://{self.address}", "--set", f"log.dirs={self.directory}",
-             *(word for setting in self.settings for word in ("--set", setting))],
-            stderr=open(self.log, "ab"),
-            env={**self.environment, "LD_PRELOAD": str(counter), "COPIED_BYTES": str(self.copied)})
+        subprocess.run(["strip", self.STRIP_OPTION, "-o", program, BINARY], check=True)
+        library = self.directory.parent / "callgrind_preload.so"
+        source = SUPPORT / "callgrind_preload.c"
+        subprocess.run(["gcc", "-O1", "-fno-builtin", "-shared", "-fPIC", "-o", library, source], check=True)
+        self.control, remote = socket.socketpair(type=socket.SOCK_SEQPACKET)
+        self.control.settimeout(TIMEOUT)
+        with remote:
+            self.process = subprocess.Popen(
+                ["valgrind", "--tool=callgrind", "--vgdb=no", "--instr-atstart=no", f"--log-file={self.valgrind_log}",
+                 f"--callgrind-out-file={self.profile}", *self.options, program, "broker",
+                 "--set", f"listeners=PLAINTEXT://{self.address}", "--set", f"log.dirs={self.directory}",
+                 *(word for setting in self.settings for word in ("--set", setting))],
+                stderr=open(self.log, "ab"), pass_fds=[remote.fileno()],
+                env={**self.environment, "LD_PRELOAD": str(library), "CONTROL_SOCKET": str(remote.fileno())})
         try:
             until(lambda: self.process.poll() is not None or "started" in self.log.read_text(), TIMEOUT)
         except TimeoutError:
             pytest.fail(f"the broker has not started:\n{self.log.read_text()}")
-        assert self.process.poll() is None, self.calls.read_text()[-2000:]
+        assert self.process.poll() is None, self.log.read_text() + self.valgrind_log.read_text()
+
+    def command(self, text):
+        """Runs a command of callgrind_preload.c, whose reply updates `copied_bytes`."""
+        self.control.send(text.encode())
+        reply = self.control.recv(8)
+        assert reply, self.log.read_text() + self.valgrind_log.read_text()
+        self.copied_bytes = int.from_bytes(reply, "little")
+
+    def start_counting(self):
+        """Turns on Callgrind's instrumentation, without which the startup and a test's setup run much faster."""
+        self.command("instrumentation on")
 
     def dump(self):
-        """Makes Valgrind dump its counts since the previous call, and returns the name prefix of the dump files."""
+        """Writes the counts since the previous call, and returns the path of the file, or the prefix of the per-thread files."""
+        self.command("dump")
         self.dumps += 1
-        subprocess.run(["callgrind_control", "-d", str(self.process.pid)], check=True, capture_output=True)
-        return f"{self.profile.name}.{self.dumps}"
+        return self.profile.with_name(f"{self.profile.name}.{self.dumps}")
 
-    def counts(self):
-        """Returns the instructions since the previous call, and the system calls and copied bytes since startup.
+    def wait_until_idle(self):
+        """Waits until all threads are asleep at the same time."""
+        def thread_states():
+            """Includes the context switch counts, which reveal a thread that ran between two calls."""
+            statuses = (task.joinpath("status").read_text() for task in pathlib.Path(f"/proc/{self.process.pid}/task").iterdir())
+            return [re.findall(r"(?:State|ctxt_switches):\s+(\w+)", status) for status in statuses]
 
-        clock_gettime is excluded, because it is a system call only under Valgrind.
-        """
-        part = self.profile.with_name(self.dump())
-        total = until(lambda: part.exists() and re.search(r"^totals: (\d+)", part.read_text(), re.MULTILINE), TIMEOUT)
-        traced = self.calls.read_text(errors="replace")
-        calls = re.findall(r"^SYSCALL\[\d+,\d+\]\( *\d+\) (sys_\w+)", traced, re.MULTILINE)
-        copied, = struct.unpack("<Q", self.copied.read_bytes())
-        return int(total[1]), sum(call != "sys_clock_gettime" for call in calls), copied
+        deadline = time.monotonic() + TIMEOUT
+        delay = 0.001
+        while True:
+            states = thread_states()
+            if all(state == "S" for state, *_ in states) and states == thread_states():
+                return
+            assert self.is_running(), self.log.read_text()
+            assert time.monotonic() < deadline, "the broker does not become idle"
+            time.sleep(delay)
+            delay = min(2 * delay, 0.05)
+
+
+def read_totals(path):
+    """Returns the total of each event in a Callgrind profile, starting with the instructions."""
+    return [int(total) for total in path.read_text().rpartition("\ntotals:")[2].split()]
+
+
+class ManualClockBroker(CallgrindBroker):
+    """A broker whose clock stops at `start_counting` and then moves only with `advance_clock`.
+
+    With a real clock, a sample would include more timer-driven background work the slower the machine is.
+    """
+
+    def __init__(self, directory, *settings):
+        super().__init__(directory, *settings, options=["--collect-systime=yes"])
+
+    def start_counting(self):
+        self.advance_clock(0)
+        super().start_counting()
+
+    @contextlib.contextmanager
+    def suspended(self):
+        """Suspends the broker, so that requests arrive together even if a busy machine sends them slowly."""
+        self.wait_until_idle()
+        pause(self.process)
+        try:
+            yield
+        finally:
+            resume_process(self.process)
+        self.wait_until_idle()
+
+    def advance_clock(self, milliseconds):
+        """Moves the clock forward, and waits for the work of the timers that expire."""
+        self.wait_until_idle()
+        self.command(f"advance {milliseconds * 1_000_000}")
+        # Resuming a process interrupts epoll_wait, so each event loop reads the new time.
+        with self.suspended():
+            pass
+
+    def measure(self, work, count):
+        """Returns the cost of `work` in all threads, divided by `count`."""
+        # Finish the deferred work of earlier requests, and restart the short periodic timers.
+        self.advance_clock(1000)
+        # Callgrind's "zero" command would keep the system call counts.
+        self.dump()
+        copied_before = self.copied_bytes
+        work()
+        self.wait_until_idle()
+        instructions, system_calls, *_ = read_totals(self.dump())
+        copied = self.copied_bytes - copied_before
+        return Cost(*(round(total / count, 1) for total in (instructions, system_calls, copied)))
 
 
 class PerThreadCallgrindBroker(CallgrindBroker):
@@ -72,21 +184,16 @@ class PerThreadCallgrindBroker(CallgrindBroker):
         super().__init__(directory, "martlet.threads=1", *settings, options=["--separate-threads=yes"])
         self.loop = None
 
-    def totals(self):
-        """Returns each thread's instruction count since the previous call."""
-        name = self.dump()
-
-        def read():
-            parts = {part.name: part.read_text() for part in self.profile.parent.glob(f"{name}-*")}
-            found = {part: re.search(r"^totals: (\d+)", text, re.MULTILINE) for part, text in parts.items()}
-            return found and all(found.values()) and {part.rpartition("-")[2]: int(total[1]) for part, total in found.items()}
-        return until(read, TIMEOUT)
-
     def loop_cost(self, work):
         """Returns the number of instructions that the event loop executes while `work` runs."""
-        self.totals()
+        if self.loop is None:
+            self.start_counting()
+        self.wait_until_idle()
+        self.command("zero")
         work()
-        found = self.totals()
+        self.wait_until_idle()
+        prefix = self.dump()
+        found = {path.name.rpartition("-")[2]: read_totals(path)[0] for path in prefix.parent.glob(f"{prefix.name}-*")}
         # The busiest thread of the first measurement is taken to be the event loop, so the first `work` must send requests.
         self.loop = self.loop or max(found, key=found.get)
         return found[self.loop]
