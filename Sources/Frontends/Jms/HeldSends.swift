@@ -125,7 +125,8 @@ final class HeldSends {
     private func schedulePoll() {
         if hasConnection { connection.queues.session.isHoldingSends = !lines.isEmpty }
         guard !lines.isEmpty else { return onEmpty.take()?() ?? () }
-        guard !exchange(&isPolling, with: true) else { return }
+        guard !isPolling else { return }
+        isPolling = true
         engine.after(HeldSends.pollInterval) { [self] in
             isPolling = false
             if engine.node.isStopping { prepareStop() }
@@ -176,7 +177,8 @@ final class HeldSends {
 
     private func prepareStop() {
         detachSends()
-        guard !exchange(&isStopping, with: true) else { return }
+        guard !isStopping else { return }
+        isStopping = true
         engine.after(HeldSends.stopPatience) { [self] in
             guard detachedCount > 0 else { return }
             let cause = "the broker is stopping, and a queue is unavailable or out of disk space"

@@ -181,7 +181,8 @@ final class OpenWireSession: Session {
         guard !connection.isClosed else { return }
         // A blocked connection must not reserve memory that others could use.
         let expected = jms == nil || isBlocked ? 0 : frames.pendingFrameBytes
-        if exchange(&expectedBytes, with: expected) != expected {
+        if expectedBytes != expected {
+            expectedBytes = expected
             connection.hold(0)
             if expected > 0 { _ = connection.expect(expected) }
             connection.memory.release(0)

@@ -84,7 +84,8 @@ final class ManagementScheduler: LoopFrontend {
         let now = engine.loop.now
         for waiter in waiters where waiter.deadline <= now { schedule { waiter.completion(false) } }
         waiters.removeAll { $0.deadline <= now }
-        guard !waiters.isEmpty, !exchange(&isRetryScheduled, with: true) else { return }
+        guard !waiters.isEmpty, !isRetryScheduled else { return }
+        isRetryScheduled = true
         engine.after(MemoryBudget.retryDelay) { [self] in
             isRetryScheduled = false
             admitWaiters()

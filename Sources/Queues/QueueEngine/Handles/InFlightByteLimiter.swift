@@ -24,7 +24,8 @@ final class InFlightByteLimiter {
     /// If this returns false, `handle` is flushed once capacity is available.
     func checkCapacity(for node: NodeId, orWake handle: QueueHandle) -> Bool {
         if hasCapacity(for: node) { return true }
-        if !exchange(&handle.isAwaitingCapacity, with: true) { waiting[node, default: []].append(handle) }
+        if !handle.isAwaitingCapacity { waiting[node, default: []].append(handle) }
+        handle.isAwaitingCapacity = true
         return false
     }
 

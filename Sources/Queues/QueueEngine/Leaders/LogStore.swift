@@ -235,7 +235,7 @@ final class LogStore: QueueStore {
     }
 
     func readSuccessors(of head: QueuedMessage, while accepts: (QueuedMessage) -> Bool) {
-        guard let cursor, !queue.settings.hasPriorities else { return }
+        guard let cursor else { return }
         let possiblyDeliveredEnd = possiblyDeliveredEnd(of: head)
         log.readMessages(after: head.id, upTo: cursor.endOfEqualState(at: head.id)) { stored in
             var entry = stored

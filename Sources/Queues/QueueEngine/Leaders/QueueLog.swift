@@ -131,7 +131,8 @@ final class QueueLog {
     }
 
     private func scheduleSync() {
-        guard !exchange(&isSyncScheduled, with: true) else { return }
+        guard !isSyncScheduled else { return }
+        isSyncScheduled = true
         engine.after(QueueLog.maxSyncDelay) { [self] in
             isSyncScheduled = false
             replica.requestSync()

@@ -46,7 +46,8 @@ final class QueueReadCache {
     /// Registers a log that has cached a chunk, and makes room by evicting other logs' chunks. Its own stay even if they
     /// exceed the limit, because reading a huge batch again for each of its messages would be far too slow.
     func didCache(in log: QueueLog) {
-        if !exchange(&log.isInCache, with: true) {
+        if !log.isInCache {
+            log.isInCache = true
             if logs.isEmpty { engine.after(.seconds(1), action: evictUnused) }
             logs.append(log)
         }
@@ -58,11 +59,12 @@ final class QueueReadCache {
     }
 
     private func evictUnused() {
-        for log in logs where !exchange(&log.wasUsed, with: false) {
+        for log in logs where !log.wasUsed {
             log.evictAll()
             log.isInCache = false
         }
         logs.removeAll { !$0.isInCache }
+        for log in logs { log.wasUsed = false }
         if !logs.isEmpty { engine.after(.seconds(1), action: evictUnused) }
     }
 

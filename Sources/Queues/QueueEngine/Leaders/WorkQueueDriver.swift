@@ -125,7 +125,8 @@ final class WorkQueueDriver: QueueLeader {
 
     /// Runs the effects in order, even if one completes synchronously and causes more.
     private func runEffects() {
-        guard !exchange(&isRunningEffects, with: true) else { return }
+        guard !isRunningEffects else { return }
+        isRunningEffects = true
         while case let effects = machine.takeEffects(), !effects.isEmpty { effects.forEach(run) }
         isRunningEffects = false
     }

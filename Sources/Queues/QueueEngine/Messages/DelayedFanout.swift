@@ -103,7 +103,8 @@ final class DelayedFanout {
     }
 
     func scheduleStep() {
-        guard completion != nil, !exchange(&isStepScheduled, with: true) else { return }
+        guard completion != nil, !isStepScheduled else { return }
+        isStepScheduled = true
         engine.delays.steps.add { [self] in
             isStepScheduled = false
             guard !engine.isClosed else { return finish(.retry) }

@@ -172,7 +172,8 @@ final class DelayedMessages {
     }
 
     private func scheduleSweep() {
-        guard !unfinishedReleases.isEmpty, !exchange(&isSweepScheduled, with: true) else { return }
+        guard !unfinishedReleases.isEmpty, !isSweepScheduled else { return }
+        isSweepScheduled = true
         engine.after(DelayedMessages.progressLifetime) { [self] in
             isSweepScheduled = false
             let now = engine.loop.now

@@ -52,8 +52,7 @@ package struct ConsumerOptions: Sendable {
     package var prefetch: Prefetch
     package let priority: Int
     package let isExclusive: Bool
-    /// A stream consumer's or browser's position. For a queue consumer, `.offset` holds its rank in the subscription
-    /// order.
+    /// A stream consumer's or browser's position. For a queue consumer, `.offset` holds its `rank`.
     package var start: StreamStart
 
     // The remaining options need `ClusterFeature.amqpSelectors`.

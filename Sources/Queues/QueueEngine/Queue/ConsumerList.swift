@@ -54,7 +54,8 @@ final class ConsumerList: RandomAccessCollection {
     @discardableResult
     func remove(at index: Int) -> LeaderConsumer {
         let consumer = all.remove(at: index)
-        if exchange(&consumer.isCandidate, with: false) { candidates.remove(at: candidatePosition(of: consumer)) }
+        if consumer.isCandidate { candidates.remove(at: candidatePosition(of: consumer)) }
+        consumer.isCandidate = false
         let key = Key(consumer.options.id, of: consumer.broker)
         if let others = byId.removeValue(forKey: key), others.count > 1 {
             byId[key] = others.filter { $0 !== consumer }

@@ -81,7 +81,6 @@ package final class MemoryStore: QueueStore {
     package func first() -> MessageLookup { index.first.map(acquiredMessage) ?? .none }
 
     package func readSuccessors(of head: QueuedMessage, while accepts: (QueuedMessage) -> Bool) {
-        guard !settings.hasPriorities else { return }
         for id in head.id + 1..<end {
             guard let stored = messages[id], !stored.isAcquired else { return }
             let isAccepted = accepts(stored.entry)

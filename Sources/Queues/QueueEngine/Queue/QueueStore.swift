@@ -52,7 +52,7 @@ package protocol QueueStore: AnyObject {
     /// The ID that `first` would read. Nil if there is none, or it is not known yet.
     func firstId() -> Int64?
     /// Offers the messages that `first` would return after `head`, which it has just returned, until `accepts` returns
-    /// false. Their IDs are consecutive. It may stop at any message.
+    /// false. Their IDs are consecutive. It may stop at any message. The queue must have no priorities.
     func readSuccessors(of head: QueuedMessage, while accepts: (QueuedMessage) -> Bool)
     func acquiredMessage(_ id: Int64) -> MessageLookup
     func isReady(_ id: Int64) -> Bool

@@ -23,7 +23,7 @@ extension WorkQueue {
         // Using the wall clock keeps the rank above those of consumers whose brokers are currently unreachable.
         lastRank = max(lastRank + 1, moment.wallClock.milliseconds)
         var ranked = options
-        ranked.start = .offset(lastRank)
+        ranked.rank = lastRank
         register(LeaderConsumer(broker, options: ranked, registeredAt: moment.wallClock))
         return QueueResponse(start: lastRank)
     }
@@ -160,6 +160,10 @@ extension WorkQueue {
 }
 
 extension ConsumerOptions {
-    /// Queue consumers store their rank in the field that stream consumers use for their offset.
-    fileprivate var rank: Int64 { if case .offset(let rank) = start { min(rank, 1 << 61) } else { 0 } }
+    /// A queue consumer's place in the subscription order. In peer messages, it shares the field of a stream consumer's
+    /// offset.
+    fileprivate var rank: Int64 {
+        get { if case .offset(let rank) = start { min(rank, 1 << 61) } else { 0 } }
+        set { start = .offset(newValue) }
+    }
 }

@@ -118,6 +118,9 @@ extension WorkQueue {
     /// Lets the next flush confirm the client's reject to its broker. That confirmation was waiting for the dead
     /// letter.
     private func clearPendingRejection(of id: Int64) {
-        for broker in attachedBrokers.all where broker.rejections.removeValue(forKey: id) != nil { scheduleFlush() }
+        for broker in attachedBrokers.all where broker.rejections[id] != nil {
+            broker.rejections[id] = nil
+            scheduleFlush()
+        }
     }
 }

@@ -97,11 +97,11 @@ extension WorkQueue {
         let consumer = consumers[index]
         let usesGroups = consumer.cursor != nil
         let maxCount = min(consumer.prefetchCapacity, acquisitionCapacity, remainingWork, store.readyCount)
-        guard maxCount > 1, requeuedAtBack.isEmpty, !usesGroups || MessageGroup(run.entries[0].message) == nil,
+        guard maxCount > 1, !settings.hasPriorities, requeuedAtBack.isEmpty,
+            !usesGroups || MessageGroup(run.entries[0].message) == nil,
             nextConsumerIndex(from: index + 1, upTo: activePositions.upperBound) == nil
         else { return }
         let maxBytes = credit.allowance(of: consumer.client)
-        run.reserveCapacity(min(maxCount, max(1, maxBytes / run.memoryBytes + 1)))
         store.readSuccessors(of: run.entries[0]) { next in
             guard run.count < maxCount, run.memoryBytes < maxBytes, next.message.memoryBytes <= DeliveryCredit.step,
                 !hasExpired(next, awaitedBy: consumer), !usesGroups || MessageGroup(next.message) == nil

@@ -36,8 +36,9 @@ extension WorkQueue {
         applyShareConsumers()
         guard hasPassed(usage.nextDeletionAttempt) else { return false }
         // An unacked basic.get keeps a quorum queue in use.
-        if settings.kind == .quorum, exchange(&usage.hadUnacked, with: !unacked.isEmpty) || usage.hadUnacked {
-            markUsed()
+        if settings.kind == .quorum {
+            if usage.hadUnacked || !unacked.isEmpty { markUsed() }
+            usage.hadUnacked = !unacked.isEmpty
         }
         let hasPendingConsume = requests.contains { if case .request(_, .consume) = $0.call { true } else { false } }
         isPendingDeletion = settings.isAutoDelete && usage.hadConsumer && !hasPendingConsume || hasExpired()

@@ -76,9 +76,8 @@ extension WorkQueue {
         guard options.selector != nil || options.usesGroups else { return }
         let key = SelectorCursor.Key(options)
         let cursor = selection.cursors[key] ?? SelectorCursor(options)
-        if selection.cursors.updateValue(cursor, forKey: key) == nil, options.selector != nil {
-            selection.selectorCount += 1
-        }
+        if selection.cursors[key] == nil, options.selector != nil { selection.selectorCount += 1 }
+        selection.cursors[key] = cursor
         cursor.consumerCount += 1
         consumer.cursor = cursor
     }
@@ -124,7 +123,8 @@ extension WorkQueue {
 
     /// Runs `body`, and charges the allowance that it uses to the queue's scan budget.
     func withAllowance<Result>(of cursor: SelectorCursor, _ body: () -> Result) -> Result {
-        if exchange(&cursor.iteration, with: iteration) != iteration {
+        if cursor.iteration != iteration {
+            cursor.iteration = iteration
             let (least, most) = WorkQueue.scanPerCursor
             let getsMinimum = store.end - cursor.next <= least && selection.remainingScan > -WorkQueue.maxScanOverrun
             cursor.allowance = max(min(selection.remainingScan, most), getsMinimum ? least : 0)
@@ -154,7 +154,8 @@ extension WorkQueue {
                 cursor.candidates[QueuePosition(level: level, id: id)] = ()
                 return cursor.candidates.count < limit
             }
-            (cursor.next, cursor.allowance) = (next, allowance)
+            cursor.next = next
+            cursor.allowance = allowance
             guard isRead else { return isComplete() }
         }
         if byPriority, cursor.next < end, !hasSelectionMemory { reachedLimit = .selectionMemory }
@@ -184,13 +185,14 @@ extension WorkQueue {
                 index += 1
                 continue
             }
-            guard checkLimits(toDeliver: entry.message.memoryBytes), store.mayDeliver(),
-                deliver(entry, toConsumerAt: index)
-            else { break }
+            guard checkLimits(toDeliver: entry.message.memoryBytes), store.mayDeliver() else { break }
+            let isDelivered = deliver(entry, toConsumerAt: index)
+            guard isDelivered else { break }
             // Restart the loop, because an earlier consumer may take over a message group that has ended.
             if claimGroup(of: entry, for: consumer)?.isLast == true { index = active.lowerBound }
             // An earlier consumer may also match the message that is now the oldest.
-            if blockingId.take() != nil {
+            if blockingId != nil {
+                blockingId = nil
                 reachedLimit = nil
                 index = active.lowerBound
             }

@@ -32,8 +32,6 @@ package struct DeliveryRun: Sendable {
 
     func isContinued(by entry: QueuedMessage) -> Bool { entry.id == ids.upperBound && entry.isCopy == isCopy }
 
-    mutating func reserveCapacity(_ count: Int) { entries.reserveCapacity(count) }
-
     mutating func append(_ entry: QueuedMessage) {
         memoryBytes += entry.message.memoryBytes
         entries.append(entry)
