@@ -6,10 +6,10 @@ import itertools
 import struct
 
 import pytest
+from command_line import martlet
 from cost_fixtures import Peer
 from callgrind_broker import ManualClockBroker, cheapest
 from harness import until
-from share_groups import martlet
 from wide_requests import uvarint
 
 pytestmark = pytest.mark.production_build

@@ -1,7 +1,6 @@
 """Helpers for share group tests. When run as a script, this is a consumer that acquires records and never acknowledges them."""
 import sys
 
-from command_line import martlet  # noqa: F401
 from confluent_kafka import Producer, ShareConsumer
 
 # Members receive their assignments immediately, and acquisition locks can be short.
