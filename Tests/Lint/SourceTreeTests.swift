@@ -114,6 +114,25 @@ import Testing
         }
     }
 
+    @Test func `messages and comments name only settings that exist`() {
+        func names(in line: String) -> [Substring] {
+            line.split { !$0.isLetter && !$0.isNumber && $0 != "." }.filter { $0.hasPrefix("martlet.") }
+                .map { $0.hasSuffix(".") ? $0.dropLast() : $0 }
+        }
+        let files = Tree.swift("Sources")
+        // A declaration has the name, or a prefix of names, as a whole string literal.
+        let declared = Set(
+            files.flatMap(\.lines).filter { $0.contains("\"martlet.") }.flatMap { line in
+                names(in: line).filter { line.contains("\"\($0)\"") || line.contains("\"\($0).\"") }
+            })
+        for file in files {
+            for name in file.lines.filter({ $0.contains("martlet.") }).flatMap(names)
+            where name.count(where: { $0 == "." }) > 1 {
+                #expect(declared.contains(name) || name == "martlet.example.com", "\(file.path) names \(name)")
+            }
+        }
+    }
+
     @Test func `tests avoid testable imports so that they build in release mode`() {
         for file in Tree.swift("Tests") {
             #expect(!file.lines.contains { $0.hasPrefix("@" + "testable") }, "\(file.path) needs a debug build")

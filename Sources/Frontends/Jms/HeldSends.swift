@@ -90,7 +90,7 @@ final class HeldSends {
         let remedy =
             send.kind == .unbounded
             ? "set jms.producerWindowSize in the client, so that the sender waits"
-            : "raise martlet.queues.queues.max.bytes"
+            : "raise martlet.amqp.queues.max.bytes"
         let cause = "too many sends are waiting for a slow subscriber or for disk space; \(remedy)"
         engine.logger.warning(
             "connection", message: "refused a JMS send: \(cause)", fields: [("destination", destination.url)],

@@ -131,7 +131,7 @@ struct OutgoingMessage {
     }
 
     private static func tooLarge(_ limit: Int) -> JavaException {
-        .resourceLimit("the message body is larger than \(limit) bytes; see martlet.queues.message.max.bytes")
+        .resourceLimit("the message body is larger than \(limit) bytes; see martlet.amqp.message.max.bytes")
     }
 
     // MARK: Header fields and properties
