@@ -15,6 +15,7 @@ pytestmark = pytest.mark.production_build
 # Per-message limits: (instructions, system calls, bytes copied). About 5% above the measured cost.
 BOUNDS = {
     "transient publish": (20_000, 0.2, 460),
+    "individually routed publish": (1, 1, 1),
     "delivery": (20_400, 0.2, 2_240),
     "ack": (8_150, 0.2, 2_660),
     "confirmed publish": (119_500, 11, 5_800),
@@ -29,10 +30,10 @@ BODY_SIZE = 16
 SETTLE_MS = 50
 
 
-def transient_message(queue):
+def transient_message(key, exchange=""):
     properties = b"".join(pika.spec.BasicProperties(delivery_mode=1).encode())
     header = struct.pack(">HHQ", 60, 0, BODY_SIZE) + properties
-    return method(1, 60, 40, names("", queue) + b"\0") + frame(2, header) + frame(3, bytes(BODY_SIZE))
+    return method(1, 60, 40, names(exchange, key) + b"\0") + frame(2, header) + frame(3, bytes(BODY_SIZE))
 
 
 class Workloads:
@@ -47,6 +48,8 @@ class Workloads:
             # Wait for the queue's leader while the clock still runs.
             self.confirming_publisher.publish({0: message("", queue, 0, BODY_SIZE)}, set())
             self.consumer.call(50, 30, names(queue) + b"\0")  # queue.purge
+        self.consumer.declare("idle", exclusive=True)
+        self.consumer.bind("transient", "amq.headers")
         self.jms.send("jms")
         self.consumer.call(60, 10, struct.pack(">IHB", 0, BURST, 0))  # basic.qos
         # BulkClient enables confirms, so replace the channel.
@@ -80,6 +83,15 @@ class Workloads:
         self.consumer.call(60, 30, b"\4cost\0")  # basic.cancel
         return {"transient publish": publish, "delivery": delivery, "ack": ack}
 
+    def measure_individually_routed_publishes(self):
+        """A headers exchange forms no runs, and a consumer on the event loop limits the publishes per iteration."""
+        self.consumer.call(60, 20, names("idle", "idle") + b"\0" + table({}))  # basic.consume
+        before = self.consumer.declare("transient", {"x-queue-type": "classic"})
+        cost = self.measure_burst(lambda: self.publisher.socket.sendall(transient_message("", "amq.headers") * BURST))
+        self.consumer.call(60, 30, b"\4idle\0")  # basic.cancel
+        assert self.consumer.declare("transient", {"x-queue-type": "classic"}) == before + BURST
+        return {"individually routed publish": cost}
+
     def measure_confirmed_publishes(self):
         def publish():
             confirmed = set()
@@ -111,7 +123,8 @@ def test_amqp_and_jms_message_costs_do_not_regress(tmp_path):
         until(broker.has_all_listeners, TIMEOUT)
         workloads = Workloads(broker)
         broker.start_counting()
-        for measure in (workloads.measure_transient_messages, workloads.measure_confirmed_publishes, workloads.measure_jms_sends):
+        for measure in (workloads.measure_transient_messages, workloads.measure_individually_routed_publishes,
+                        workloads.measure_confirmed_publishes, workloads.measure_jms_sends):
             for _ in range(SAMPLES):
                 for name, cost in measure().items():
                     samples[name].append(cost)

@@ -37,6 +37,8 @@ package final class QueueSession {
     private var channelsWithConfirms: [SessionChannel] = []
     /// Bytes of pending publishes. After the connection closes, they count against the engine's message memory.
     package private(set) var publishingBytes = 0
+    /// The bytes that may still be published before the session yields.
+    private var turnBytes = 0
     private var isBlocked = false
     /// Whether the front end is holding publishes back; see `SessionOptions.FlowControl.byFrontend`.
     package var isHoldingSends = false
@@ -174,11 +176,9 @@ package final class QueueSession {
     // MARK: Commands
 
     private func processCommands() {
-        var turnBytes = engine.consumers.isEmpty ? .max : QueueSession.publishBytesPerTurn
+        turnBytes = engine.consumers.isEmpty ? .max : QueueSession.publishBytesPerTurn
         while !isBlocked, !isPostponed, !isClosing, !output.isBackedUp, let command = backlog.first {
             guard engine.work.isWithin(engine.commandSlice), turnBytes > 0 else { return postpone() }
-            let isPublish = command.operation.isPublish
-            if isPublish { turnBytes -= command.byteCount }
             engine.work.spend(1)
             if case .close = command.operation, channels.values.contains(where: \.isSuspended) { return }
             if let channel = channels[command.channel], channel.isSuspended {
@@ -186,7 +186,7 @@ package final class QueueSession {
                 backlog.removeFirst()
                 continue
             }
-            if isPublish, blocksPublishes || !engine.hasControllerSession,
+            if command.operation.isPublish, blocksPublishes || !engine.hasControllerSession,
                 let alarm = engine.alarms.current
             {
                 return block(alarm)
@@ -250,7 +250,10 @@ package final class QueueSession {
     /// Puts back the messages of a run that need another route.
     func continueLater(_ rest: Command) { backlog.prepend(rest) }
 
-    func beginPublish(_ byteCount: Int) { publishingBytes += byteCount }
+    func beginPublish(_ byteCount: Int) {
+        publishingBytes += byteCount
+        turnBytes -= byteCount
+    }
 
     func finishPublish(_ byteCount: Int) {
         publishingBytes -= byteCount

@@ -37,7 +37,8 @@ extension SessionChannel {
             client.continueLater(
                 Command(rest, on: number, ticket: command.ticket, byteCount: command.byteCount - byteCount))
         }
-        if mode == .transactional { client.output.countHandled(byteCount) } else { store(run, byteCount: byteCount) }
+        client.beginPublish(byteCount)
+        if mode == .transactional { client.finishPublish(byteCount) } else { store(run, byteCount: byteCount) }
     }
 
     private func store(_ run: RoutedRun, byteCount: Int) {
@@ -46,7 +47,6 @@ extension SessionChannel {
         let hints = PublishHints(
             mayLinger: mayLinger(run.messages),
             isBestEffort: tags == nil && !run.messages.contains(where: \.properties.isPersistent))
-        client.beginPublish(byteCount)
         pendingPublishCount += count
         if run.route.isEmpty { engine.handleUnroutable(run, in: virtualHost.name, onReturn: sendReturn) }
         engine.publish(run.messages, by: run.route, hints: hints) { [self] outcome in
