@@ -82,7 +82,8 @@ def test_publishes_that_wait_for_memory_are_reported_and_then_stored(slow_node):
             client.declare(queue)
             client.bind(queue, "amq.fanout")
         slow_node.disk.syncs_hang = 1
-        messages = {number: message("amq.fanout", "", number) for number in range(2000)}
+        # Different keys keep the messages from forming runs, whose copies take much less memory.
+        messages = {number: message("amq.fanout", str(number), number) for number in range(2000)}
         publishing = threads.submit(client.publish, messages, confirmed)
         try:
             await_limit(slow_node, r"wide\d", "published messages that wait")

@@ -14,6 +14,8 @@ struct PendingRun {
         self.completion = completion
     }
 
+    var recordBytes: Int { messages.reduce(0) { $0 + $1.recordBytes } }
+
     func complete(_ outcome: PublishOutcome) { completion(RunOutcome(outcome, for: messages.indices)) }
 
     /// Splits the run into runs of one, for messages that need different treatment. It completes with the last of them.

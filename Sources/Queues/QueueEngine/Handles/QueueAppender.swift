@@ -182,7 +182,7 @@ final class QueueAppender {
     }
 
     private func encode(_ batch: Batch) -> ByteSlice {
-        var builder = RecordBatchBuilder(capacity: batch.messages.reduce(0) { $0 + $1.recordBytes })
+        var builder = RecordBatchBuilder(capacity: batch.items.reduce(0) { $0 + $1.recordBytes })
         if let producerId {
             builder.producerId = producerId
             builder.producerEpoch = 0
@@ -190,9 +190,7 @@ final class QueueAppender {
         }
         let time = engine.node.wallClock
         let headers = Message.headers(for: handle.queue)
-        for item in batch.items {
-            for message in item.messages { message.append(to: &builder, at: time, adding: headers) }
-        }
+        for item in batch.items { Message.append(item.messages, to: &builder, at: time, adding: headers) }
         return builder.finishUncompressed().bytes
     }
 
@@ -349,7 +347,7 @@ extension Message {
     func fitsBatch(of limit: Int, in queue: QueueDefinition) -> Bool {
         guard recordBytes + Message.overheadBytes > limit else { return true }
         var builder = RecordBatchBuilder(capacity: recordBytes)
-        append(to: &builder, at: .none, adding: Message.headers(for: queue))
+        Message.append([self], to: &builder, at: .none, adding: Message.headers(for: queue))
         return builder.finishUncompressed().bytes.count <= limit
     }
 

@@ -199,9 +199,7 @@ final class DelayedFanout {
         builder.producerEpoch = 0
         builder.baseSequence = header.baseSequence
         let headers = Message.headers(for: copy.queue)
-        for index in copy.indices {
-            messages[index].append(to: &builder, at: header.baseTimestamp, adding: headers)
-        }
+        Message.append(copy.indices.map { messages[$0] }[...], to: &builder, at: header.baseTimestamp, adding: headers)
         engine.delays.release(
             builder.finishUncompressed(), to: DelayTarget(copy.queue.id, partition: 0), metadataOffset: .zero
         ) { [self] reply in

@@ -112,7 +112,8 @@ final class DelayedMessages {
         builder.producerEpoch = 0
         builder.baseSequence = sequence
         for item in items {
-            item.message.append(
+            Message.append(
+                [item.message],
                 to: &builder, at: item.due, adding: [RecordHeader(key: DelayedMessages.headerName, value: item.wait)])
         }
         let delayedBatch = DelayedBatch(

@@ -142,14 +142,19 @@ package struct Message: Sendable {
         return message
     }
 
-    func append(to builder: inout RecordBatchBuilder, at time: Timestamp, adding extraHeaders: [RecordHeader]) {
-        let key = encodedRoutingKey.dropFirst(1)
-        let header = RecordHeader(key: StoredEnvelope.headerName, value: envelope)
-        guard source == .republished || !extraHeaders.isEmpty else {
-            return builder.append(timestamp: time, key: key, value: body, headers: [header])
+    static func append(
+        _ messages: ArraySlice<Message>, to builder: inout RecordBatchBuilder, at time: Timestamp,
+        adding extraHeaders: [RecordHeader]
+    ) {
+        // One array serves all records.
+        var headers = [RecordHeader(key: StoredEnvelope.headerName, value: ByteSlice.empty)] + extraHeaders
+        for message in messages {
+            headers[0] = RecordHeader(key: StoredEnvelope.headerName, value: message.envelope)
+            let isMarked = message.source == .republished
+            if isMarked { headers.append(RecordHeader(key: Record.republishedHeader, value: ByteSlice.empty)) }
+            builder.append(
+                timestamp: time, key: message.encodedRoutingKey.dropFirst(1), value: message.body, headers: headers)
+            if isMarked { headers.removeLast() }
         }
-        let marker =
-            source == .republished ? [RecordHeader(key: Record.republishedHeader, value: ByteSlice.empty)] : []
-        builder.append(timestamp: time, key: key, value: body, headers: [header] + extraHeaders + marker)
     }
 }

@@ -45,30 +45,35 @@ package final class PublishRouter {
             }
         let isShared = extraKeys.isEmpty && route.dependsOnlyOnKeys
         let maxCount = isShared ? max(1, PublishRouter.maxCopiesPerRun / max(1, route.destinationCount)) : 1
-        var run: [Message] = []
-        run.reserveCapacity(min(maxCount, messages.count))
-        run.append(first)
-        for message in messages.prefix(maxCount).dropFirst() {
+        var rewritten = first.map { [(index: 0, message: $0)] } ?? []
+        var count = 1
+        while count < min(maxCount, messages.count) {
             // An invalid message ends the run, and fails when it is the first.
-            guard let next = try? prepare(message, replyAddress: replyAddress), next.extraKeys.isEmpty else { break }
-            run.append(next.stored)
+            guard let next = try? prepare(messages[messages.startIndex + count], replyAddress: replyAddress),
+                next.extraKeys.isEmpty
+            else { break }
+            if let message = next.rewritten { rewritten.append((count, message)) }
+            count += 1
         }
+        // This shares the command's array, unless the run is only a part of it or a message is rewritten.
+        var run = Array(messages.prefix(count))
+        for (index, message) in rewritten { run[index] = message }
         return RoutedRun(messages: run, isMandatory: publication.isMandatory, route: route)
     }
 
-    /// Validates a message. Returns the form in which queues store it, and its CC and BCC keys.
+    /// Validates a message. Returns its CC and BCC keys, and the form in which queues store it if that differs.
     private func prepare(_ message: Message, replyAddress: ShortString?) throws(QueueError) -> (
-        stored: Message, extraKeys: [ShortString]
+        rewritten: Message?, extraKeys: [ShortString]
     ) {
         guard message.body.count <= engine.maxMessageBytes else {
             throw engine.refuseMessage(ofSize: UInt64(message.body.count))
         }
         let properties = message.properties
         try validate(properties, hasReplyConsumer: replyAddress != nil)
-        guard properties.has(.headers) || properties.repliesDirectly else { return (message, []) }
+        guard properties.has(.headers) || properties.repliesDirectly else { return (nil, []) }
         let ccKeys = try keys(in: "CC", of: properties)
         let extraKeys = try ccKeys + keys(in: "BCC", of: properties)
-        return (try stored(message, ccKeys: ccKeys, replyAddress: replyAddress), extraKeys)
+        return (try rewrite(message, ccKeys: ccKeys, replyAddress: replyAddress), extraKeys)
     }
 
     private func cachedRoute(of publication: Publication) -> Route? {
@@ -124,14 +129,14 @@ package final class PublishRouter {
     }
 
     /// The message as queues store it: with its CC keys, without its BCC header, and with the channel's reply address
-    /// in place of the direct reply-to pseudo-queue.
-    private func stored(_ published: Message, ccKeys: [ShortString], replyAddress: ShortString?) throws(QueueError)
-        -> Message
+    /// in place of the direct reply-to pseudo-queue. Nil if nothing changes.
+    private func rewrite(_ published: Message, ccKeys: [ShortString], replyAddress: ShortString?) throws(QueueError)
+        -> Message?
     {
         var properties = published.properties
         let hasBcc = properties.header("BCC") != nil
         let isRepublished = properties.header("x-death") != nil
-        guard hasBcc || isRepublished || properties.repliesDirectly || !ccKeys.isEmpty else { return published }
+        guard hasBcc || isRepublished || properties.repliesDirectly || !ccKeys.isEmpty else { return nil }
         if hasBcc { properties.headers?["BCC"] = nil }
         if properties.repliesDirectly { properties[.replyTo] = replyAddress }
         return try Message(
