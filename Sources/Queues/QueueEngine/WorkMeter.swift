@@ -4,8 +4,7 @@
 struct WorkMeter {
     /// The work of one stage, such as routing or dispatching, after which it yields.
     static let unitsPerSlice = 4000
-    /// A large message counts as one more unit for each of these.
-    static let bytesPerUnit = 8192
+    private static let bytesPerUnit = 8192
     private static let routingStepsPerUnit = 50
 
     /// The count at which a stage must yield.
@@ -19,6 +18,9 @@ struct WorkMeter {
 
     private var total: Int { units + routingSteps / WorkMeter.routingStepsPerUnit }
 
+    /// The cost of copying or delivering messages.
+    static func units(messageCount: Int, memoryBytes: Int) -> Int { messageCount + memoryBytes / bytesPerUnit }
+
     mutating func spend(_ count: Int) { units += count }
 
     func slice(of count: Int = WorkMeter.unitsPerSlice) -> Slice { Slice(end: total + count) }
@@ -27,6 +29,5 @@ struct WorkMeter {
 }
 
 extension Message {
-    /// The cost of copying or delivering the message.
-    var workUnits: Int { 1 + memoryBytes / WorkMeter.bytesPerUnit }
+    var workUnits: Int { WorkMeter.units(messageCount: 1, memoryBytes: memoryBytes) }
 }

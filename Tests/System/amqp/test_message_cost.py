@@ -18,6 +18,8 @@ BOUNDS = {
     "individually routed publish": (1, 1, 1),
     "delivery": (20_400, 0.2, 2_240),
     "ack": (8_150, 0.2, 2_660),
+    "priority delivery": (1, 1, 1),
+    "priority ack": (1, 1, 1),
     "confirmed publish": (119_500, 11, 5_800),
     "persistent JMS send": (185_000, 11, 11_700),
     "non-persistent JMS send": (77_800, 0.2, 6_060),
@@ -26,6 +28,8 @@ SAMPLES = 3
 # Messages per sample, when they are pipelined and when each waits for the broker's response.
 BURST, ROUNDS = 300, 25
 BODY_SIZE = 16
+CLASSIC = {"x-queue-type": "classic"}
+PRIORITY = {**CLASSIC, "x-max-priority": 5}
 # Long enough for the work that the broker defers: syncing transient messages and storing acks.
 SETTLE_MS = 50
 
@@ -43,8 +47,8 @@ class Workloads:
         self.broker = broker
         self.publisher, self.consumer, self.confirming_publisher = (BulkClient(broker, TIMEOUT) for _ in range(3))
         self.jms = logged_in(broker.jms_port)
-        for queue in ("transient", "confirmed", "jms"):
-            self.consumer.declare(queue, {"x-queue-type": "classic"})
+        for queue in ("transient", "confirmed", "jms", "priority"):
+            self.consumer.declare(queue, PRIORITY if queue == "priority" else CLASSIC)
             # Wait for the queue's leader while the clock still runs.
             self.confirming_publisher.publish({0: message("", queue, 0, BODY_SIZE)}, set())
             self.consumer.call(50, 30, names(queue) + b"\0")  # queue.purge
@@ -70,26 +74,34 @@ class Workloads:
                 self.broker.wait_until_idle()
         return self.broker.measure(work, ROUNDS)
 
-    def measure_transient_messages(self):
-        publish = self.measure_burst(lambda: self.publisher.socket.sendall(transient_message("transient") * BURST))
-        assert self.consumer.declare("transient", {"x-queue-type": "classic"}) == BURST
+    def measure_queue(self, queue, arguments):
+        publish = self.measure_burst(lambda: self.publisher.socket.sendall(transient_message(queue) * BURST))
+        assert self.consumer.declare(queue, arguments) == BURST
 
-        consume = method(1, 60, 20, names("transient", "cost") + b"\0" + table({}))
+        consume = method(1, 60, 20, names(queue, "cost") + b"\0" + table({}))
         delivery = self.measure_burst(lambda: self.consumer.socket.sendall(consume))
         tags = [self.consumer.receive()[0] for _ in range(BURST)]
 
         acks = b"".join(method(1, 60, 80, struct.pack(">QB", tag, 0)) for tag in tags)
         ack = self.measure_burst(lambda: self.consumer.socket.sendall(acks))
         self.consumer.call(60, 30, b"\4cost\0")  # basic.cancel
-        return {"transient publish": publish, "delivery": delivery, "ack": ack}
+        return publish, delivery, ack
+
+    def measure_transient_messages(self):
+        return dict(zip(("transient publish", "delivery", "ack"), self.measure_queue("transient", CLASSIC)))
+
+    def measure_priority_queue(self):
+        """A priority queue delivers runs of one."""
+        _, delivery, ack = self.measure_queue("priority", PRIORITY)
+        return {"priority delivery": delivery, "priority ack": ack}
 
     def measure_individually_routed_publishes(self):
         """A headers exchange forms no runs, and a consumer on the event loop limits the publishes per iteration."""
         self.consumer.call(60, 20, names("idle", "idle") + b"\0" + table({}))  # basic.consume
-        before = self.consumer.declare("transient", {"x-queue-type": "classic"})
+        before = self.consumer.declare("transient", CLASSIC)
         cost = self.measure_burst(lambda: self.publisher.socket.sendall(transient_message("", "amq.headers") * BURST))
         self.consumer.call(60, 30, b"\4idle\0")  # basic.cancel
-        assert self.consumer.declare("transient", {"x-queue-type": "classic"}) == before + BURST
+        assert self.consumer.declare("transient", CLASSIC) == before + BURST
         return {"individually routed publish": cost}
 
     def measure_confirmed_publishes(self):
@@ -104,11 +116,11 @@ class Workloads:
             for _ in range(BURST):
                 self.jms.post_message("jms", "x" * BODY_SIZE, is_persistent=False, needs_response=False)
 
-        before = self.consumer.declare("jms", {"x-queue-type": "classic"})
+        before = self.consumer.declare("jms", CLASSIC)
         costs = {
             "persistent JMS send": self.measure_round_trips(lambda: self.jms.send("jms", "x" * BODY_SIZE)),
             "non-persistent JMS send": self.measure_burst(send_burst)}
-        assert self.consumer.declare("jms", {"x-queue-type": "classic"}) == before + ROUNDS + BURST
+        assert self.consumer.declare("jms", CLASSIC) == before + ROUNDS + BURST
         return costs
 
 
@@ -123,7 +135,7 @@ def test_amqp_and_jms_message_costs_do_not_regress(tmp_path):
         until(broker.has_all_listeners, TIMEOUT)
         workloads = Workloads(broker)
         broker.start_counting()
-        for measure in (workloads.measure_transient_messages, workloads.measure_individually_routed_publishes,
+        for measure in (workloads.measure_transient_messages, workloads.measure_priority_queue, workloads.measure_individually_routed_publishes,
                         workloads.measure_confirmed_publishes, workloads.measure_jms_sends):
             for _ in range(SAMPLES):
                 for name, cost in measure().items():

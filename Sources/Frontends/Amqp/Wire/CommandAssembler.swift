@@ -11,13 +11,14 @@ final class PublishMethod {
     static let ticket = MethodId.basicPublish.ticket(wantsResponse: false)
 
     let publication: Publication
-    fileprivate let isImmediate: Bool
+    /// Set if the broker does not support this form of publish.
+    fileprivate let refusal: QueueOperation?
     /// The start of each message's `StoredEnvelope`, up to its properties.
     fileprivate let envelopePrefix: ByteSlice
 
     fileprivate init(_ publication: Publication, isImmediate: Bool) {
         self.publication = publication
-        self.isImmediate = isImmediate
+        refusal = isImmediate ? ClientMethod.unsupported("immediate=true") : nil
         envelopePrefix = StoredEnvelope.encode(
             exchange: publication.exchange, keys: CollectionOfOne(publication.key), properties: .empty)
     }
@@ -150,7 +151,7 @@ package struct CommandAssembler {
             ).at(.basicPublish)
         }
         guard size <= maxBodyBytes else {
-            let operation = QueueOperation.publishOversized(method.publication, bodyBytes: size)
+            let operation = method.refusal ?? .publishOversized(method.publication, bodyBytes: size)
             commands.add(operation, on: channel, ticket: PublishMethod.ticket, frameBytes: method.envelopePrefix.count)
             endMessage()
             current.expected = .droppedBody(remaining: size)
@@ -191,9 +192,8 @@ package struct CommandAssembler {
         endMessage()
         let message: Message
         do { message = try Message(envelope: envelope, body: body) } catch { throw AmqpError(error) }
-        guard method.isImmediate else { return commands.add(message, by: method, on: channel) }
-        commands.add(
-            ClientMethod.unsupported("immediate=true"), on: channel, ticket: PublishMethod.ticket, frameBytes: 0)
+        guard let refusal = method.refusal else { return commands.add(message, by: method, on: channel) }
+        commands.add(refusal, on: channel, ticket: PublishMethod.ticket, frameBytes: 0)
     }
 
     private mutating func endMessage() {

@@ -142,7 +142,9 @@ final class QueueAppender {
         }
         let batch = isResending ? batchToResend(in: leader.epoch) : takeBatch()
         engine.inFlightLimiter.acquire(batch.memoryBytes, for: leader.node)
-        engine.work.spend(QueueAppender.workPerBatch + batch.messageCount + batch.memoryBytes / WorkMeter.bytesPerUnit)
+        engine.work.spend(
+            QueueAppender.workPerBatch
+                + WorkMeter.units(messageCount: batch.messageCount, memoryBytes: batch.memoryBytes))
         // A batch's outcome also completes the batches before it.
         let isBestEffort = batches.count == 1 && batch.items.allSatisfy(\.isBestEffort)
         handle.send(

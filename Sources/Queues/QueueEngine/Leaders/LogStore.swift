@@ -237,8 +237,9 @@ final class LogStore: QueueStore {
     func readSuccessors(of head: QueuedMessage, while accepts: (QueuedMessage) -> Bool) {
         guard let cursor else { return }
         let possiblyDeliveredEnd = possiblyDeliveredEnd(of: head)
-        log.readMessages(after: head.id, upTo: cursor.endOfEqualState(at: head.id)) { stored in
-            var entry = stored
+        let name = queue.name
+        log.readRecords(after: head.id, upTo: cursor.endOfEqualState(at: head.id)) { record in
+            var entry = QueuedMessage(record, in: name)
             entry.requeueCount = head.requeueCount
             entry.isPossiblyDelivered = entry.id < possiblyDeliveredEnd
             return accepts(entry)

@@ -208,15 +208,14 @@ final class QueueLog {
         return chunk.record(at: offset).map { .found(QueuedMessage($0, in: queue.name)) } ?? .none
     }
 
-    /// Offers the messages after `offset`, which `message(at:)` has just returned, until `accepts` returns false. Stops at
+    /// Offers the records after `offset`, which `message(at:)` has just returned, until `accepts` returns false. Stops at
     /// `end`, at an offset without a message, and at the end of the cached chunk.
-    func readMessages(after offset: Int64, upTo end: Int64, while accepts: (QueuedMessage) -> Bool) {
+    func readRecords(after offset: Int64, upTo end: Int64, while accepts: (Record) -> Bool) {
         guard let chunk = chunks.last, chunk.range.contains(offset) else { return }
-        let name = queue.name
         var next = offset + 1
         for record in chunk.records[chunk.records.partitionPoint { $0.offset.rawValue > offset }...] {
             guard next < end, record.offset.rawValue == next else { break }
-            let isAccepted = accepts(QueuedMessage(record, in: name))
+            let isAccepted = accepts(record)
             guard isAccepted else { break }
             next += 1
         }

@@ -82,7 +82,7 @@ package struct Message: Sendable {
     package var properties: Properties { stored.properties }
 
     /// The memory that a front end charges for a published message until it is stored.
-    package var pendingBytes: Int { 160 + envelope.count + body.count }
+    package var pendingBytes: Int { 224 + envelope.count + body.count }
 
     /// About the size of the message's record.
     var recordBytes: Int { 32 + envelope.count + encodedRoutingKey.count + body.count }

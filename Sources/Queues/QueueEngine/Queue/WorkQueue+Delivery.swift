@@ -96,11 +96,12 @@ extension WorkQueue {
     private func extend(_ run: inout DeliveryRun, forConsumerAt index: Int) {
         let consumer = consumers[index]
         let usesGroups = consumer.cursor != nil
-        let maxCount = min(consumer.prefetchCapacity, acquisitionCapacity, remainingWork, store.readyCount)
-        guard maxCount > 1, !settings.hasPriorities, requeuedAtBack.isEmpty,
+        guard !settings.hasPriorities, requeuedAtBack.isEmpty,
             !usesGroups || MessageGroup(run.entries[0].message) == nil,
             nextConsumerIndex(from: index + 1, upTo: activePositions.upperBound) == nil
         else { return }
+        let maxCount = min(consumer.prefetchCapacity, acquisitionCapacity, remainingWork, store.readyCount)
+        guard maxCount > 1 else { return }
         let maxBytes = credit.allowance(of: consumer.client)
         store.readSuccessors(of: run.entries[0]) { next in
             guard run.count < maxCount, run.memoryBytes < maxBytes, next.message.memoryBytes <= DeliveryCredit.step,
@@ -219,7 +220,7 @@ extension WorkQueue {
                 refs: refs, node: broker.node, attachmentEpoch: broker.attachmentEpoch, consumer: consumer?.options.id),
             at: refs.first.id)
         store.recordDelivery(of: refs)
-        remainingWork -= run.entries.reduce(0) { $0 + $1.message.workUnits }
+        remainingWork -= WorkMeter.units(messageCount: run.count, memoryBytes: run.memoryBytes)
         let traffic = activeTraffic
         traffic.delivered.add(run.count, at: now)
         if consumer == nil { traffic.fetched.add(run.count, at: now) }

@@ -37,7 +37,7 @@ extension WorkQueue {
         /// Stores the delivery state.
         case persist(Flush)
         /// Publishes a dead letter. Its `memoryBytes` are reserved in the memory budget, and the driver releases them.
-        case deadLetter(Message, PendingDeadLetter)
+        indirect case deadLetter(Message, PendingDeadLetter)
         /// Like `deadLetter`, for publishes that the full queue has rejected. They are not retried. If memory is short,
         /// the response to their publisher is sent only when they are done.
         case deadLetterRejected([Message], heldResponse: (QueueEvent, AttachedBroker)?)

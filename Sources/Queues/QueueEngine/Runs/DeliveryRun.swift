@@ -5,19 +5,20 @@ package struct DeliveryRun: Sendable {
     package private(set) var entries: [QueuedMessage]
     /// The credit that the run costs.
     private(set) var memoryBytes: Int
+    private(set) var redeliveredCount: Int
     /// Set by the receiving `QueueHandle`; see `DeliveryReceipt`.
     var truncationCount: Int32 = 0
 
     init(_ entry: QueuedMessage) {
         entries = [entry]
         memoryBytes = entry.message.memoryBytes
+        redeliveredCount = entry.isRedelivered ? 1 : 0
     }
 
     var count: Int { entries.count }
     var ids: Range<Int64> { entries[0].id..<entries[0].id + Int64(count) }
     /// The messages were sent to a browser, and are not acquired.
     var isCopy: Bool { entries[0].isCopy }
-    var redeliveredCount: Int { entries.count(where: \.isRedelivered) }
     var refs: MessageRefs { count == 1 ? MessageRefs(entries[0].ref) : MessageRefs(entries.map(\.ref)) }
 
     /// The same messages in runs of one.
@@ -34,6 +35,7 @@ package struct DeliveryRun: Sendable {
 
     mutating func append(_ entry: QueuedMessage) {
         memoryBytes += entry.message.memoryBytes
+        if entry.isRedelivered { redeliveredCount += 1 }
         entries.append(entry)
     }
 

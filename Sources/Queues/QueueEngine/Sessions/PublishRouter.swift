@@ -37,43 +37,41 @@ package final class PublishRouter {
     {
         let known = cachedRoute(of: publication)
         if known == nil { try checkExchange(of: publication) }
-        let published = messages[messages.startIndex]
-        let (first, extraKeys) = try prepare(published, replyAddress: replyAddress)
+        let first = messages[messages.startIndex]
+        try validate(first, hasReplyConsumer: replyAddress != nil)
+        guard first.properties.isStoredAsPublished else {
+            return try routeRewritten(first, as: publication, known: known, replyAddress: replyAddress)
+        }
+        let route =
+            if let known { known } else { try findRoute(of: publication, extraKeys: [], properties: first.properties) }
+        let maxCount = route.dependsOnlyOnKeys ? PublishRouter.maxCopiesPerRun / max(1, route.destinationCount) : 1
+        // An invalid message ends the run, and fails when it is the first.
+        let successors = messages.prefix(maxCount).dropFirst().prefix { message in
+            message.properties.isStoredAsPublished
+                && (try? validate(message, hasReplyConsumer: replyAddress != nil)) != nil
+        }
+        let run = Array(messages.prefix(1 + successors.count))
+        return RoutedRun(messages: run, isMandatory: publication.isMandatory, route: route)
+    }
+
+    /// Routes a message as a run of one, and returns it as queues store it: with its CC keys, without its BCC header,
+    /// and with the channel's reply address in place of the direct reply-to pseudo-queue.
+    private func routeRewritten(
+        _ published: Message, as publication: Publication, known: Route?, replyAddress: ShortString?
+    ) throws(QueueError) -> RoutedRun {
+        var properties = published.properties
+        let ccKeys = try keys(in: "CC", of: properties)
+        let extraKeys = try ccKeys + keys(in: "BCC", of: properties)
+        if properties.header("BCC") != nil { properties.headers?["BCC"] = nil }
+        if properties.repliesDirectly { properties[.replyTo] = replyAddress }
+        let stored = try Message(
+            exchange: published.exchange, keys: published.keys + ccKeys, properties: properties, body: published.body,
+            from: properties.header("x-death") == nil ? .amqp : .republished)
         let route =
             if let known, extraKeys.isEmpty { known } else {
                 try findRoute(of: publication, extraKeys: extraKeys, properties: published.properties)
             }
-        let isShared = extraKeys.isEmpty && route.dependsOnlyOnKeys
-        let maxCount = isShared ? max(1, PublishRouter.maxCopiesPerRun / max(1, route.destinationCount)) : 1
-        var rewritten = first.map { [(index: 0, message: $0)] } ?? []
-        var count = 1
-        while count < min(maxCount, messages.count) {
-            // An invalid message ends the run, and fails when it is the first.
-            guard let next = try? prepare(messages[messages.startIndex + count], replyAddress: replyAddress),
-                next.extraKeys.isEmpty
-            else { break }
-            if let message = next.rewritten { rewritten.append((count, message)) }
-            count += 1
-        }
-        // This shares the command's array, unless the run is only a part of it or a message is rewritten.
-        var run = Array(messages.prefix(count))
-        for (index, message) in rewritten { run[index] = message }
-        return RoutedRun(messages: run, isMandatory: publication.isMandatory, route: route)
-    }
-
-    /// Validates a message. Returns its CC and BCC keys, and the form in which queues store it if that differs.
-    private func prepare(_ message: Message, replyAddress: ShortString?) throws(QueueError) -> (
-        rewritten: Message?, extraKeys: [ShortString]
-    ) {
-        guard message.body.count <= engine.maxMessageBytes else {
-            throw engine.refuseMessage(ofSize: UInt64(message.body.count))
-        }
-        let properties = message.properties
-        try validate(properties, hasReplyConsumer: replyAddress != nil)
-        guard properties.has(.headers) || properties.repliesDirectly else { return (nil, []) }
-        let ccKeys = try keys(in: "CC", of: properties)
-        let extraKeys = try ccKeys + keys(in: "BCC", of: properties)
-        return (try rewrite(message, ccKeys: ccKeys, replyAddress: replyAddress), extraKeys)
+        return RoutedRun(messages: [stored], isMandatory: publication.isMandatory, route: route)
     }
 
     private func cachedRoute(of publication: Publication) -> Route? {
@@ -110,7 +108,11 @@ package final class PublishRouter {
         }
     }
 
-    private func validate(_ properties: Properties, hasReplyConsumer: Bool) throws(QueueError) {
+    private func validate(_ message: Message, hasReplyConsumer: Bool) throws(QueueError) {
+        guard message.body.count <= engine.maxMessageBytes else {
+            throw engine.refuseMessage(ofSize: UInt64(message.body.count))
+        }
+        let properties = message.properties
         if let user = properties[.userId], user != client.options.user, !client.options.isImpersonator {
             throw QueueError(
                 .preconditionFailed,
@@ -126,22 +128,6 @@ package final class PublishRouter {
         if properties.repliesDirectly, !hasReplyConsumer {
             throw QueueError(.preconditionFailed, explanation: "fast reply consumer does not exist")
         }
-    }
-
-    /// The message as queues store it: with its CC keys, without its BCC header, and with the channel's reply address
-    /// in place of the direct reply-to pseudo-queue. Nil if nothing changes.
-    private func rewrite(_ published: Message, ccKeys: [ShortString], replyAddress: ShortString?) throws(QueueError)
-        -> Message?
-    {
-        var properties = published.properties
-        let hasBcc = properties.header("BCC") != nil
-        let isRepublished = properties.header("x-death") != nil
-        guard hasBcc || isRepublished || properties.repliesDirectly || !ccKeys.isEmpty else { return nil }
-        if hasBcc { properties.headers?["BCC"] = nil }
-        if properties.repliesDirectly { properties[.replyTo] = replyAddress }
-        return try Message(
-            exchange: published.exchange, keys: published.keys + ccKeys, properties: properties, body: published.body,
-            from: isRepublished ? .republished : .amqp)
     }
 
     private func keys(in header: String, of properties: Properties) throws(QueueError) -> [ShortString] {
@@ -162,4 +148,9 @@ package final class PublishRouter {
 
 extension Properties {
     fileprivate var repliesDirectly: Bool { has(.replyTo) && self[.replyTo] == SessionChannel.replyQueue }
+
+    fileprivate var isStoredAsPublished: Bool {
+        guard !repliesDirectly else { return false }
+        return !has(.headers) || header("CC") == nil && header("BCC") == nil && header("x-death") == nil
+    }
 }

@@ -311,7 +311,7 @@ package final class QueueSession {
         engine.logger.debug(
             "request", message: "closed an AMQP channel",
             fields: [
-                ("reason", error.explanation), ("channel", "\(channel.number)"),
+                ("error", "\(error.kind)"), ("reason", error.explanation), ("channel", "\(channel.number)"),
                 ("peer", options.origin.map { "\($0.peer)" } ?? "internal"), ("user", "\(options.user)"),
             ])
         channel.sendConfirms()

@@ -29,7 +29,7 @@ extension SessionChannel {
                 } else {
                     settle(delivery, as: disposition)
                 }
-                engine.work.spend(delivery.count / 4)
+                engine.work.spend(1 + delivery.count / 4)
                 tag += UInt64(delivery.count)
                 count -= delivery.count
             }
