@@ -12,17 +12,17 @@ from openwire_client import logged_in
 
 pytestmark = pytest.mark.production_build
 
-# Per-message limits: (instructions, system calls, bytes copied). About 5% above the measured cost.
+# Per-message limits: (instructions, system calls, bytes copied). About 5% above the costliest sample after warm-up.
 BOUNDS = {
-    "transient publish": (20_000, 0.2, 460),
-    "individually routed publish": (1, 1, 1),
-    "delivery": (20_400, 0.2, 2_240),
-    "ack": (8_150, 0.2, 2_660),
-    "priority delivery": (1, 1, 1),
-    "priority ack": (1, 1, 1),
-    "confirmed publish": (119_500, 11, 5_800),
-    "persistent JMS send": (185_000, 11, 11_700),
-    "non-persistent JMS send": (77_800, 0.2, 6_060),
+    "transient publish": (9_600, 0.2, 480),
+    "delivery": (6_200, 0.2, 500),
+    "ack": (2_100, 0.2, 80),
+    "priority delivery": (23_700, 0.2, 2_200),
+    "priority ack": (9_900, 0.2, 3_450),
+    "individually routed publish": (48_500, 0.2, 3_450),
+    "confirmed publish": (123_500, 12.5, 5_800),
+    "persistent JMS send": (193_500, 13, 11_800),
+    "non-persistent JMS send": (79_800, 0.2, 6_400),
 }
 SAMPLES = 3
 # Messages per sample, when they are pipelined and when each waits for the broker's response.
