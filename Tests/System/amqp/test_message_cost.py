@@ -135,8 +135,9 @@ def test_amqp_and_jms_message_costs_do_not_regress(tmp_path):
         until(broker.has_all_listeners, TIMEOUT)
         workloads = Workloads(broker)
         broker.start_counting()
-        for measure in (workloads.measure_transient_messages, workloads.measure_priority_queue, workloads.measure_individually_routed_publishes,
-                        workloads.measure_confirmed_publishes, workloads.measure_jms_sends):
+        for measure in (workloads.measure_transient_messages, workloads.measure_priority_queue,
+                        workloads.measure_individually_routed_publishes, workloads.measure_confirmed_publishes,
+                        workloads.measure_jms_sends):
             for _ in range(SAMPLES):
                 for name, cost in measure().items():
                     samples[name].append(cost)
