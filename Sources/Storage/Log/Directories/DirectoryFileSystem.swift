@@ -8,9 +8,13 @@
 // Retrying a sync is unsafe, because Linux may drop the dirty pages of a failed sync and report success for the next
 // one. All log file access goes through this wrapper, so no failure is missed. For the same reason, it is the one place
 // that reports written ranges to `Writeback`, and writes in progress to `StallDetector`.
+//
+// Syncs on one descriptor take turns (`syncLock`). Linux reports a write error to only one of several concurrent syncs,
+// and the others must find the log directory offline instead of reporting success.
 
 import Bytes
 package import Environment
+import Synchronization
 
 /// Takes the log directory offline after a disk failure.
 package struct DirectoryFileSystem: FileSystem {
@@ -95,6 +99,7 @@ private final class DirectoryDisk: Disk {
     private let health: DirectoryHealth
     private let writeback: Writeback?
     private let path: String
+    private let syncLock = Mutex(())
 
     init(_ inner: any Disk, health: DirectoryHealth, writeback: Writeback?, path: String) {
         self.inner = inner
@@ -104,8 +109,10 @@ private final class DirectoryDisk: Disk {
     }
 
     func sync() throws(FileError) {
-        writeback?.forgetAll()
-        try health.guarded("syncfs", path: path, writes: true) { () throws(FileError) in try inner.sync() }
+        try syncLock.withLock { _ throws(FileError) in
+            writeback?.forgetAll()
+            try health.guarded("syncfs", path: path, writes: true) { () throws(FileError) in try inner.sync() }
+        }
     }
 }
 
@@ -113,6 +120,7 @@ private final class DirectoryFile: File {
     private let inner: any File
     private let health: DirectoryHealth
     private let writeback: Writeback?
+    private let syncLock = Mutex(())
 
     init(_ inner: any File, health: DirectoryHealth, writeback: Writeback?) {
         self.inner = inner
@@ -159,8 +167,10 @@ private final class DirectoryFile: File {
     }
 
     func sync() throws(FileError) {
-        writeback?.forget(inner)
-        try guarded("fdatasync", writes: true) { () throws(FileError) in try inner.sync() }
+        try syncLock.withLock { _ throws(FileError) in
+            writeback?.forget(inner)
+            try guarded("fdatasync", writes: true) { () throws(FileError) in try inner.sync() }
+        }
     }
 
     func truncate(to size: Int) throws(FileError) {

@@ -46,9 +46,10 @@ private final class Failures: Sendable {
     }
 }
 
-private struct FailingFileSystem: FileSystem {
+private struct FailingFileSystem: FileSystem, Disk {
     private let real = RealFileSystem()
     let failures: Failures
+    var hasDisk = false
 
     func open(_ path: String, mode: OpenMode) throws(FileError) -> any File {
         try failures.throwIfInjected(mode == .read ? "openForReading" : "open", path)
@@ -72,7 +73,8 @@ private struct FailingFileSystem: FileSystem {
         try failures.throwIfInjected("syncDirectory", path)
         try real.syncDirectory(path)
     }
-    func disk(_ path: String) throws(FileError) -> (any Disk)? { nil }
+    func disk(_ path: String) throws(FileError) -> (any Disk)? { hasDisk ? self : nil }
+    func sync() throws(FileError) { try failures.throwIfInjected("sync", "disk") }
     func lock(_ path: String) throws(FileError) -> any FileLock { try real.lock(path) }
     func space(_ path: String) throws(FileError) -> (total: Int, free: Int) { try real.space(path) }
 }
@@ -125,6 +127,37 @@ private final class FailingFile: File {
             fileSystem: FailingFileSystem(failures: failures), configuration: configuration, isClean: isClean,
             recoveryPoint: recoveryPoint)
         return try loader.load()
+    }
+
+    /// Like Linux, the file system reports the error to only one of the two syncs.
+    @Test(arguments: [true, false]) func `a sync that overlaps a failing one also fails`(isWholeDisk: Bool) throws {
+        let files = DirectoryFileSystem(
+            FailingFileSystem(failures: failures, hasDisk: true), health: DirectoryHealth(directory.path))
+        let disk = try #require(try files.disk(directory.path))
+        let file = try files.open(directory.path + "/file", mode: .create)
+        let errors = ReportedStorageErrors()
+        let sync: @Sendable () -> Void = {
+            do throws(FileError) {
+                if isWholeDisk { try disk.sync() } else { try file.sync() }
+            } catch {
+                errors.add(.file(error))
+            }
+        }
+        let second = DispatchGroup()
+        second.enter()
+        failures.observe { [failures] _ in
+            failures.observe { _ in }
+            Thread.detachNewThread {
+                sync()
+                second.leave()
+            }
+            // Gives the second sync the chance to overtake this one.
+            _ = second.wait(timeout: .now() + .milliseconds(200))
+            failures.fail("sync", .notSynced)
+        }
+        sync()
+        second.wait()
+        #expect(errors.all.count == 2)
     }
 
     /// Plans, writes and publishes an append, as the broker does. Returns whether it succeeded.
