@@ -6,7 +6,8 @@
 // 4. `commit` renames the checkpoint.
 //
 // Index files only grow, so the previous checkpoint stays valid throughout, and after a power failure that undoes the
-// rename. A truncation removes the checkpoint durably before it changes the segment, and cancels a prepared one.
+// rename. A truncation cancels a prepared checkpoint, and durably removes the current one before it changes any record
+// that the checkpoint covers.
 
 import Basics
 import Bytes

@@ -32,6 +32,7 @@ extension PartitionLog {
             let active = try view.segments[point.segment].file()
             // Reads and retries need the indexes until the log is reloaded.
             if !needsTruncationRetry { try view.segments[point.segment].pinIndexes() }
+            let checkpointedIndexes = readCheckpointedIndexes(before: point)
             let removesSynced = recoveryPoint > point.end || needsTruncationRetry
             for segment in view.segments[point.segment...] { segment.invalidatePaths() }
             try truncating { () throws(StorageError) in
@@ -41,7 +42,9 @@ extension PartitionLog {
                 } catch {
                     guard error.isOutOfResources else { throw error }
                 }
+                if checkpointedIndexes == nil { try RecoveryCheckpoint.remove(in: directory, fileSystem: fileSystem) }
                 try removeFiles(after: point, file: active)
+                if let checkpointedIndexes { recreate(checkpointedIndexes) }
                 adoptState(try reload(from: min(startOffset, point.end)))
             }
         }
@@ -70,6 +73,30 @@ extension PartitionLog {
         return TruncationPoint(segment: index, size: found.position, end: min(offset, found.header.baseOffset))
     }
 
+    private typealias IndexCopy = (path: String, content: ByteSlice)
+
+    /// Returns the index files with which the reload can resume at the recovery checkpoint, or nil if the truncation
+    /// may remove records that the checkpoint covers.
+    private func readCheckpointedIndexes(before point: TruncationPoint) -> [IndexCopy]? {
+        let view = view
+        let coveredSize = view.active.state.withLock { $0.checkpointed.size }
+        guard !needsTruncationRetry, point.segment == view.segments.count - 1, coveredSize > 0,
+            coveredSize <= point.size
+        else { return nil }
+        var copies: [IndexCopy] = []
+        for path in [view.active.path(.offsetIndex), view.active.path(.timeIndex)] {
+            guard let content = try? CheckpointFile.content(path, fileSystem: fileSystem) else { return nil }
+            copies.append((path, content))
+        }
+        return copies
+    }
+
+    /// Writes new files, because the reload shortens them while readers still map the old ones. After a failed write,
+    /// the checkpoint does not match, and the reload scans the whole segment.
+    private func recreate(_ indexes: [IndexCopy]) {
+        for (path, content) in indexes { try? fileSystem.open(path, mode: .replace).write([content], at: 0) }
+    }
+
     /// Publishes the shorter log to readers before any file changes. Incrementing `truncationCount` invalidates the
     /// syncs and retention decisions in progress.
     private func lowerEnd(to point: TruncationPoint) {
@@ -90,11 +117,9 @@ extension PartitionLog {
     }
 
     /// Removes the segments after `point`, the indexes of the segment that is truncated, and producer snapshots above
-    /// the end, and the recovery checkpoint. Truncates the segment last: an interruption leaves a longer log, never a
-    /// gap.
+    /// the end. Truncates the segment last: an interruption leaves a longer log, never a gap.
     private func removeFiles(after point: TruncationPoint, file: any File) throws(StorageError) {
         let active = view.active
-        try RecoveryCheckpoint.remove(in: directory, fileSystem: fileSystem)
         for entry in try fileSystem.storage.entries(directory).reversed() {
             guard let file = SegmentFiles.parse(entry.name) else { continue }
             let isObsolete =

@@ -144,6 +144,8 @@ package struct LogLoader {
             if !isTrusted, producers == nil {
                 firstScannedBase = base
                 producers = try replayProducers(files.snapshots, segments: segments, end: base)
+            } else if !isTrusted, files.snapshots.contains(base) {
+                try endCompactedTransactions(before: base)
             }
             if let producers, !segments.isEmpty, !files.snapshots.contains(base) {
                 missingSnapshots.append((base, producers))
@@ -626,6 +628,14 @@ package struct LogLoader {
             from = segmentEnd
         }
         return states
+    }
+
+    /// A scan of a compacted segment leaves a transaction open if its marker was removed. The snapshot at `base`, where
+    /// that segment ends, was taken before the compaction.
+    private mutating func endCompactedTransactions(before base: Offset) throws(StorageError) {
+        guard isClean || base <= recoveryPoint, producers?.oldestOpenTime != nil else { return }
+        let snapshot = try newestSnapshot([base], upTo: base)
+        if snapshot.offset == base { producers?.endTransactions(missingFrom: snapshot.states) }
     }
 
     private func newestSnapshot(

@@ -96,24 +96,37 @@ package struct ProducerStates: Sendable {
 
     /// Adds a producer from a snapshot. Call `finishRestoring` after the last one.
     mutating func restore(_ id: Int64, producer: Producer) {
-        var producer = producer
-        let timestamp = max(0, producer.lastTimestamp.milliseconds)
-        newestReplayed = max(newestReplayed, timestamp)
-        producer.lastUse = Int64.min + timestamp
         replace(id, with: producer)
         if let replayLimit { replayLimit.enforce(on: &self) }
     }
 
     mutating func finishRestoring() {
-        transactions = producers.filter { $0.value.transactionStart != .none }
+        let open = producers.filter { $0.value.transactionStart != .none }
             .map { Transaction(producerId: $0.key, firstOffset: $0.value.transactionStart) }
-            .sorted { $0.firstOffset < $1.firstOffset }
+        finishRestoring(transactions: open.sorted { $0.firstOffset < $1.firstOffset })
     }
 
     /// For a `RecoveryCheckpoint`, which also has the completed transactions that were not stable.
     mutating func finishRestoring(transactions: [Transaction]) {
         self.transactions = transactions
         firstMarker = transactions.lazy.map(\.lastOffset).filter { $0 != .none }.min()
+        restoreEvictionOrder()
+    }
+
+    /// Orders the producers by offset, as a replay would. By timestamp alone, the log's last writer would be evicted
+    /// first if its records have old event times. Producers without a batch have no retry to detect, and come first.
+    private mutating func restoreEvictionOrder() {
+        var writers: [(lastOffset: Offset, id: Int64)] = []
+        for (id, producer) in producers {
+            if let last = producer.batches.last { writers.append((last.lastOffset, id)) }
+        }
+        writers.sort { $0.lastOffset < $1.lastOffset }
+        for (_, id) in writers {
+            guard var producer = producers[id] else { preconditionFailure("a listed producer must exist") }
+            newestReplayed = max(newestReplayed, producer.lastTimestamp.milliseconds)
+            producer.lastUse = Int64.min + newestReplayed
+            replace(id, with: producer)
+        }
     }
 
     /// The memory that is charged to the budget.
@@ -297,6 +310,21 @@ package struct ProducerStates: Sendable {
             return marker < committed
         }
         firstMarker = next
+    }
+
+    /// Ends the open transactions that have ended according to `snapshot`, a state at the same offset. If the producer
+    /// has begun another transaction since, that one stays open.
+    mutating func endTransactions(missingFrom snapshot: ProducerStates) {
+        for index in transactions.indices where transactions[index].lastOffset == .none {
+            let id = transactions[index].producerId
+            let start = snapshot.producers[id]?.transactionStart ?? Offset.none
+            guard var producer = producers[id], start == .none || start > producer.transactionStart else { continue }
+            producer.transactionStart = start
+            replace(id, with: producer)
+            transactions[index].firstOffset = start
+        }
+        transactions.removeAll { $0.firstOffset == .none }
+        transactions.sort { $0.firstOffset < $1.firstOffset }
     }
 
     /// Undoes `record` for the batches at or after `end`. `replaced` holds the previous state of their producers.

@@ -113,6 +113,19 @@ import Testing
         #expect(kept == [1] + Array(1601 - Int64(kept.count)..<1600))
     }
 
+    @Test(arguments: [true, false])
+    func `a restart keeps the last writer even if its timestamps are the oldest`(isClean: Bool) throws {
+        let unlimited = try openLog(root.path + "/log").log
+        let last = try firstBatches(1..<2, timestamp: 5)
+        try append(firstBatches(100..<1600) + last, to: unlimited)
+        if isClean { try unlimited.close() }
+        let log = try load("log", isClean: isClean)
+        memory.register(log)
+        try append(firstBatches(2000..<2200), to: log)
+        pool.runAll()
+        #expect(try append(last, to: log) != .append, "a retry")
+    }
+
     @Test func `copied history does not displace live producers`() throws {
         let live = try open("live")
         let copy = try open("copy")

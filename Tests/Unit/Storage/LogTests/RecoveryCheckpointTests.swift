@@ -79,6 +79,22 @@ private let maxTailEntries = 2 * (512 + 32)
         #expect(loaded.view.segments.count > 2 && loaded.firstUnstableOffset == openStart)
     }
 
+    @Test(arguments: [true, false]) func aScanDoesNotReopenATransactionWhoseMarkerWasCompacted(isClean: Bool) throws {
+        let disk = IndexedLog()
+        let log = try disk.open()
+        _ = try log.append([makeTransactional(["a"], (1, 0, 0))], epoch: 0)
+        try log.rollActive()
+        _ = try log.append([makeTransactional(["still open"], (2, 0, 0))], epoch: 0)
+        let name = SegmentFiles.name(Offset(1), kind: .log)
+        let sizeWithoutMarker = try disk.file(name).size()
+        _ = try log.append([makeMarker((1, 0), isCommit: true)], epoch: 0)
+        try log.rollActive()
+        try log.close()
+        try disk.file(name).truncate(to: sizeWithoutMarker)
+        try disk.files.remove(disk.directory.path + "/" + SegmentFiles.name(Offset(1), kind: .offsetIndex))
+        #expect(try disk.open(isClean: isClean, recoveryPoint: 3).firstUnstableOffset == Offset(1))
+    }
+
     @Test func aTruncationProceedsIfTheDiskHasNoSpaceForTheRecoveryPoint() throws {
         let disk = IndexedLog()
         let log = try disk.open()
@@ -225,6 +241,29 @@ private let maxTailEntries = 2 * (512 + 32)
         try log.sync()
         try log.commit(prepared)
         #expect(disk.files.isMissing(disk.directory.path + "/recovery-checkpoint"))
+    }
+
+    @Test(arguments: [3000, 3050] as [Int64], [true, false])
+    func aTruncationAboveTheCheckpointResumesThere(end: Int64, hasSpace: Bool) throws {
+        let disk = IndexedLog()
+        let log = try disk.open()
+        try log.appendNumbers(3000)
+        try log.checkpointRecovery()
+        try log.appendNumbers(1200)
+        _ = disk.files.takeLogBytes()
+        disk.files.failsIndexWrites.store(!hasSpace, ordering: .relaxed)
+        #expect(try log.truncate(to: Offset(end)) == Offset(end))
+        let hasResumed = disk.files.takeLogBytes() < log.size / 10
+        #expect(hasResumed == hasSpace)
+        disk.files.failsIndexWrites.store(false, ordering: .relaxed)
+        _ = try log.append([try makeBatch(["moves the positions of the next batches"])], epoch: 1)
+        try log.appendNumbers(300, epoch: 1)
+        try log.expectLookups()
+        try log.close()
+        var check = LogCheck(
+            disk.directory.path, fileSystem: disk.files, isBrokerRunning: false, isClean: true, recoveryPoint: .zero)
+        #expect(try check.run().findings.isEmpty)
+        try disk.open(recoveryPoint: log.endOffset.rawValue).expectLookups()
     }
 
     @Test func manyLogsShareOneSyncPerSweepAndIdleLogsNeedNone() throws {
