@@ -16,6 +16,7 @@
 // Owner: loop 0. Disk and network I/O run on other threads.
 
 import Basics
+import ClusterImage
 import Configuration
 package import DataPath
 package import Environment
@@ -95,7 +96,9 @@ package final class BucketService {
         let topic = tieredTopics.contains(key.topicId) ? context.view.topic(key.topicId) : nil
         let existing = topics[key.topicId]?[key.partition]
         guard let configuration = topic?.configuration.tiering, let replica = topic?.replicas[key.partition] else {
-            if let existing, context.view.topic(key.topicId) == nil { reportRecordsLostByDeletion(of: existing) }
+            if let existing, context.view.topic(key.topicId) == nil {
+                reportRecordsLostByDeletion(of: existing.resignedLeader ?? existing)
+            }
             existing?.isReplaced = true
             existing?.log.remote = nil
             topics[key.topicId]?[key.partition] = nil
@@ -103,7 +106,9 @@ package final class BucketService {
             return nil
         }
         let role = TieredReplica.Role(replica, id: configuration.id(key.topicId))
+        let hasResigned = !role.isLeader && topic?.image.partitions[key.partition]?.leader == context.node.nodeId
         if let existing, existing.replica === replica, existing.role == role {
+            if !hasResigned { existing.resignedLeader = nil }
             existing.configuration = configuration
             return existing
         }
@@ -113,6 +118,7 @@ package final class BucketService {
             clock: context.node.environment.clock,
             request: downloads.requestHandler)
         let created = TieredReplica(replica, role: role, remote: remote, configuration: configuration, at: now)
+        if hasResigned, let existing, existing.role.isLeader { created.resignedLeader = existing }
         topics[key.topicId, default: [:]][key.partition] = created
         replica.log.remote = remote
         // Wake parked fetches, so that they request their chunks from the new `RemoteLog`.

@@ -50,6 +50,9 @@ final class TieredReplica {
     let remote: RemoteLog
     var configuration: TieringConfiguration
     var isReplaced = false
+    /// The previous state, from when the replica resigns until the event loop's view shows why. If the topic was
+    /// deleted, only that state knows which records were uploaded.
+    var resignedLeader: TieredReplica?
     let createdAt: Instant
     /// The log start offset at `createdAt`.
     let initialStart: Offset

@@ -7,6 +7,7 @@ from access_fixtures import ACCESS, PASSWORDS, PLAIN
 from bucket_fixtures import create, key, make_tiered, raw_offset, read, send, store  # noqa: F401
 from command_line import martlet
 from confluent_kafka import Producer
+from disk_faults import FaultyDisk
 from harness import free_port, pause, resume_process, until
 from quorum_fixtures import cluster, live, make_node  # noqa: F401
 from raw_client import RawClient
@@ -120,9 +121,13 @@ def test_deleting_an_amqp_stream_uploads(make_tiered, store):
     assert store.contains(".log", "the last message")
 
 
-def test_records_behind_an_open_transaction_are_reported(make_tiered, store):
-    node = make_tiered(store, HOURLY)
+def test_records_behind_an_open_transaction_are_reported(make_tiered, store, tmp_path):
+    disk = FaultyDisk(tmp_path, tmp_path)
+    node = make_tiered(store, HOURLY, environment=disk.environment)
     create(node, "t")
+    # During this rename, the replica has resigned, but the event loops do not know of the deletion yet.
+    disk.only("/t-0")
+    disk.rename_delay_us = 400_000
     producer = Producer({"bootstrap.servers": node.address, "transactional.id": "open", "log_level": 0})
     producer.init_transactions()
     producer.begin_transaction()

@@ -37,10 +37,10 @@ def store():
 
 @pytest.fixture
 def make_tiered(make_broker_on, tmp_path):
-    def make(store, *settings, directory="one", cluster=CLUSTER):
+    def make(store, *settings, directory="one", cluster=CLUSTER, environment=None):
         (tmp_path / directory).mkdir(exist_ok=True)
         return make_broker_on(tmp_path / directory / "data", f"cluster.id={cluster}", SETTING, *store.settings, *QUICK, *SETTINGS,
-                              *settings)
+                              *settings, environment=environment)
     return make
 
 

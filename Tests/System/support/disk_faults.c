@@ -34,6 +34,7 @@ struct control {
     _Atomic int64_t consuming_waits;  // waits for writeback through the descriptor that writes, which consume its error
     _Atomic int64_t sendfile_error;   // errno of every sendfile, 0 for none
     _Atomic int64_t looks_uncached;   // while not 0, no page of any file appears to be in the page cache
+    _Atomic int64_t rename_delay_us;  // how long a rename takes at least
     char only[256];                 // if not empty, only files fail whose path below the root contains this
 };
 
@@ -50,6 +51,11 @@ __attribute__((constructor)) static void begin(void) {
     control = mapped;
 }
 
+static int concerns_path(const char *path) {
+    size_t length = strlen(root);
+    return strncmp(path, root, length) == 0 && (!control->only[0] || strstr(path + length, control->only));
+}
+
 // Whether the descriptor is of a file that may fail.
 static int concerns(int fd) {
     char link[64], path[4096];
@@ -57,8 +63,7 @@ static int concerns(int fd) {
     ssize_t count = readlink(link, path, sizeof path - 1);
     if (count < 0 || !control) return 0;
     path[count] = 0;
-    size_t length = strlen(root);
-    return strncmp(path, root, length) == 0 && (!control->only[0] || strstr(path + length, control->only));
+    return concerns_path(path);
 }
 
 #define REAL(name) ((typeof(&name))dlsym(RTLD_NEXT, #name))
@@ -127,6 +132,11 @@ int mincore(void *start, size_t length, unsigned char *residency) {
 ssize_t sendfile(int socket, int fd, off_t *position, size_t count) {
     if (control->sendfile_error && concerns(fd)) return fail((int)control->sendfile_error);
     return REAL(sendfile)(socket, fd, position, count);
+}
+
+int rename(const char *source, const char *target) {
+    if (control && control->rename_delay_us && concerns_path(source)) usleep(control->rename_delay_us);
+    return REAL(rename)(source, target);
 }
 
 static int sync_with(int (*real)(int), int fd) {

@@ -8,8 +8,8 @@ SOURCE = pathlib.Path(__file__).with_suffix(".c")
 FIELDS = {"space": (0, "q"), "write_error": (8, "i"), "read_error": (12, "i"), "sync_error": (16, "i"),
           "sync_delay_us": (20, "i"), "syncs": (24, "q"), "writes_hang": (32, "q"), "syncs_hang": (40, "q"),
           "reads_hang": (48, "q"), "writeback_bytes": (56, "q"), "consuming_waits": (64, "q"),
-          "sendfile_error": (72, "q"), "looks_uncached": (80, "q")}
-ONLY = 88
+          "sendfile_error": (72, "q"), "looks_uncached": (80, "q"), "rename_delay_us": (88, "q")}
+ONLY = 96
 SIZE = ONLY + 256
 
 
