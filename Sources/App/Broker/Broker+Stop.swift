@@ -110,7 +110,7 @@ extension Broker {
     ) {
         let loop = node.controllerLoop
         node.environment.pool.run {
-            let logs = self.captureError { () throws(StorageError) in try self.replicas.local.closeLogs() }
+            let logs = self.captureError { () throws(StorageError) in try self.replicas.closeLogs() }
             loop.post {
                 let metadata = self.captureError { () throws(StorageError) in try driver.value.close() }
                 var failures = [logs, metadata].compactMap(\.self)

@@ -225,7 +225,7 @@ extension LocalReplicas {
 
     /// Closes all logs. Nothing may be appended afterward. If several errors occur, an out-of-space error has the
     /// lowest priority, because it only slows down the next startup.
-    package func closeLogs() throws(StorageError) {
+    func closeLogs() throws(StorageError) {
         var failures: [StorageError] = []
         for run in compactions { abortCompaction(run) }
         saveCompactionProgress()

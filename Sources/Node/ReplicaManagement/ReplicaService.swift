@@ -10,7 +10,7 @@ package import Basics
 package import ClusterImage
 package import Configuration
 import Environment
-import Log
+package import Log
 package import MetadataService
 import Partitions
 package import Peers
@@ -76,6 +76,8 @@ package final class ReplicaService: Sendable {
     }
 
     private let hasAppliedImage = Atomic(false)
+    /// Locked while an image changes the logs, so that shutdown does not close a log that is being opened or deleted.
+    private let isClosing = Mutex(false)
 
     package init(node: NodeContext, local: LocalReplicas, image: ClusterImage, indexer: FrontendIndexer?) {
         self.node = node
@@ -135,6 +137,13 @@ package final class ReplicaService: Sendable {
     package func close() {
         state.withLock { $0.alterPartitionSender }?.value.close()
         peers?.value.close()
+    }
+
+    /// Waits for the image that is being applied, and closes all logs. Later images take effect at the next startup.
+    /// Blocks on disk I/O.
+    package func closeLogs() throws(StorageError) {
+        isClosing.withLock { $0 = true }
+        try local.closeLogs()
     }
 
     // MARK: Configuration
@@ -217,11 +226,15 @@ package final class ReplicaService: Sendable {
         if !hasAppliedImage.exchange(true, ordering: .relaxed) { measureSpace() }
         defer { node.memory.setReplicaCount(local.state.withLock { $0.replicas.count }) }
         let image = next.image ?? before.image
-        let applied = local.apply(image, changedTopics: next.changedTopics, before: before) { replicas in
-            local.createInBackground(replicas, image: image, on: node.controllerLoop) { _ in
-                self.reapplyImage(isUrgent: false)
+        let applied = isClosing.withLock { isClosing -> ClusterView? in
+            guard !isClosing else { return nil }
+            return local.apply(image, changedTopics: next.changedTopics, before: before) { replicas in
+                local.createInBackground(replicas, image: image, on: node.controllerLoop) { _ in
+                    self.reapplyImage(isUrgent: false)
+                }
             }
         }
+        guard let applied else { return }
         let view = ClusterView(applied, frontendState: indexer?(applied, before))
         let observers = state.withLock { state in
             precondition(state.isApplying && state.view === before, "metadata images must be applied one at a time")

@@ -6,7 +6,8 @@
 // retried. After a restart, data above the recovery point is written again before it is synced (`UnsyncedRewriter`).
 //
 // Syncs block, so they run on pool threads. They hold `maintenanceLock`, which excludes truncation, retention and
-// compaction swaps, but not appends. A retired log (one whose directory was deleted or taken over) is not synced.
+// compaction swaps, but not appends. The active segment is synced without the lock, because a topic deletion would wait
+// for it and delay all later metadata. A retired log (one whose directory was deleted or taken over) is not synced.
 
 package import Basics
 import Environment
@@ -41,9 +42,7 @@ extension PartitionLog {
     /// Syncs the files of `target`, one by one. Returns false if the log was truncated since `beginSync`.
     @discardableResult
     package func sync(_ target: SyncTarget) throws(StorageError) -> Bool {
-        try maintenanceLock.withLock { _ throws(StorageError) in
-            if !isRetired, isCurrent(target) { try syncFiles(target) }
-        }
+        try syncFiles(target)
         return endSync(target)
     }
 
@@ -110,18 +109,28 @@ extension PartitionLog {
     }
 
     private func syncFiles(_ target: SyncTarget) throws(StorageError) {
+        let active = try maintenanceLock.withLock { _ throws(StorageError) -> (any File)? in
+            guard !isRetired, isCurrent(target) else { return nil }
+            try syncSealedFiles(target)
+            let active = target.view.active
+            let isDue = target.end == target.view.end && target.end >= recoveryPoint
+            return isDue && active.base >= view.segments[0].base ? try active.file() : nil
+        }
+        try active?.storage.sync()
+    }
+
+    /// Syncs the sealed segments, the inherited producer snapshots and the partition directory.
+    private func syncSealedFiles(_ target: SyncTarget) throws(StorageError) {
         try syncInheritedSnapshots()
         let view = target.view
         let point = recoveryPoint
         // Skip segments that were deleted since the sync began; their paths no longer exist.
         let first = self.view.segments[0].base
         let start = PartitionLog.segmentIndex(holding: point + -1, in: view)
-        for index in start..<view.segments.count where view.segments[index].base >= first {
-            let segment = view.segments[index]
-            let next = index + 1 < view.segments.count ? view.segments[index + 1].base : view.end
+        for index in start..<view.segments.count - 1 where view.segments[index].base >= first {
             // A segment that ends at the recovery point may have been synced while it was active, without indexes.
-            guard next >= point, next <= target.end else { continue }
-            try segment.sync(withIndexes: index + 1 < view.segments.count)
+            guard view.segments[index + 1].base >= point else { continue }
+            try view.segments[index].sync(withIndexes: true)
         }
         guard target.includesDirectory else { return }
         try fileSystem.storage.syncDirectory(directory)
@@ -183,7 +192,7 @@ extension PartitionLog {
         let view = view
         let everything = SyncTarget(
             view: view, end: view.end, bytes: 0, includesDirectory: needsDirectorySync(view), includesActive: true)
-        try maintenanceLock.withLock { _ throws(StorageError) in try syncFiles(everything) }
+        try syncFiles(everything)
     }
 
     /// Closes the log together with others, writing its files through `batch` so that they share whole-disk syncs. The

@@ -142,6 +142,37 @@ def test_failover_does_not_wait_for_the_creation_of_topics(start_nodes, disk):
     assert " ERROR " not in heir.log.read_text().upper()
 
 
+def test_failover_does_not_wait_for_the_sync_of_a_deleted_topic(start_nodes, disk):
+    controller, victim, heir = start_nodes(3)
+    admin, client, slow = Client(controller), Client(heir), Client(heir)
+    admin.create("live", on=[2, 3])
+    admin.create("deleted", on=[3], durability="fsync")
+    until(lambda: Client(victim).write("live") == slow.write("deleted") == 0)
+    hang_syncs(disk, f"/deleted-0/{0:020}.log", lambda: slow.start_write("deleted"))
+    admin.delete("deleted")
+    victim.kill()
+    until(lambda: client.write("live") == 0, 20, "the failover waits for the sync")
+
+
+def test_a_shutdown_is_clean_while_deletions_wait_for_the_disk(start_nodes, disk):
+    controller, node = start_nodes(2)
+    admin, client = Client(controller), Client(node)
+    topics = [f"slow{number}" for number in range(24)]
+    admin.create(*topics, on=[2])
+    until(lambda: all(client.write(topic) == 0 for topic in topics))
+    disk.only("/slow")
+    disk.rename_delay_us = 100_000
+    admin.delete(*topics[:8])
+    until(lambda: list(node.directory.glob("*-delete")))
+    admin.delete(*topics[8:])
+    node.process.terminate()
+    assert node.process.wait(timeout=120) == 0, node.log.read_text()
+    assert (node.directory / ".kafka_cleanshutdown").exists()
+    disk.rename_delay_us = 0
+    node.start()
+    until(lambda: not list(node.directory.glob("slow*-0")))
+
+
 def test_the_number_of_syncs_does_not_grow_with_the_number_of_topics(start_nodes, disk, tmp_path):
     controller, node = start_nodes(2, metadata_log_dir=tmp_path / "metadata")
     admin = Client(controller)
