@@ -212,6 +212,9 @@ def test_a_commit_whose_scheduled_send_is_refused_stores_nothing(jms):
             assert refusal.args[0] == "javax.jms.TransactionRolledBackException" and "open file limit" in refusal.args[1]
             break
     assert 3 < day < 199
+    client.begin().send("output", "alone", properties={"AMQ_SCHEDULED_DELAY": str(day * 86_400_000)})
+    with pytest.raises(Refused, match="TransactionRolledBackException"):
+        client.commit()
     assert drain(channel, "output") == [str(committed) for committed in range(3, day)]
 
 

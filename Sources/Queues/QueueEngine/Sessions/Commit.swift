@@ -193,7 +193,7 @@ package final class Commit {
     private func checkCapacity() {
         // A single message with a single queue is stored or rejected as a whole.
         let destinationCount = targets.count + delayedBytes.count
-        let isIndivisible = hasOneMessage && destinationCount <= 1
+        let isIndivisible = hasOneMessage && targets.count <= 1 && delayedBytes.isEmpty
         guard !isIndivisible, engine.node.blockedFeatures[.commitChecks] == nil else { return publish() }
         // A single queue that waits for disk space leaves nothing half done.
         let asked = targets.values.filter {
