@@ -91,7 +91,7 @@ class Workloads:
         return dict(zip(("transient publish", "delivery", "ack"), self.measure_queue("transient", CLASSIC)))
 
     def measure_priority_queue(self):
-        """A priority queue delivers runs of one."""
+        """Like every quorum queue, it reads the priority of each message."""
         _, delivery, ack = self.measure_queue("priority", PRIORITY)
         return {"priority delivery": delivery, "priority ack": ack}
 

@@ -51,8 +51,8 @@ package protocol QueueStore: AnyObject {
     func first() -> MessageLookup
     /// The ID that `first` would read. Nil if there is none, or it is not known yet.
     func firstId() -> Int64?
-    /// Offers the messages that `first` would return after `head`, which it has just returned, until `accepts` returns
-    /// false. Their IDs are consecutive. It may stop at any message. The queue must have no priorities.
+    /// Offers the ready messages after `head`, which `first` has just returned, until `accepts` returns false. Their IDs
+    /// are consecutive. It may stop at any message. `accepts` must refuse another priority level than that of `head`.
     func readSuccessors(of head: QueuedMessage, while accepts: (QueuedMessage) -> Bool)
     func acquiredMessage(_ id: Int64) -> MessageLookup
     func isReady(_ id: Int64) -> Bool

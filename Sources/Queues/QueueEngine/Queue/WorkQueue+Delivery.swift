@@ -8,6 +8,7 @@ import AmqpEncoding
 import Basics
 import CoordinatorKit
 import Environment
+import ShareGroups
 
 extension WorkQueue {
     /// Limits both the messages handled per event-loop iteration and the dead-letter backlog.
@@ -96,15 +97,17 @@ extension WorkQueue {
     private func extend(_ run: inout DeliveryRun, forConsumerAt index: Int) {
         let consumer = consumers[index]
         let usesGroups = consumer.cursor != nil
-        guard !settings.hasPriorities, requeuedAtBack.isEmpty,
-            !usesGroups || MessageGroup(run.entries[0].message) == nil,
+        guard requeuedAtBack.isEmpty, !usesGroups || MessageGroup(run.entries[0].message) == nil,
             nextConsumerIndex(from: index + 1, upTo: activePositions.upperBound) == nil
         else { return }
         let maxCount = min(consumer.prefetchCapacity, acquisitionCapacity, remainingWork, store.readyCount)
         guard maxCount > 1 else { return }
         let maxBytes = credit.allowance(of: consumer.client)
+        let priorities = settings.hasPriorities ? settings.priorities : nil
+        let level = priorities?.level(of: run.entries[0].message.priority)
         store.readSuccessors(of: run.entries[0]) { next in
             guard run.count < maxCount, run.memoryBytes < maxBytes, next.message.memoryBytes <= DeliveryCredit.step,
+                priorities?.level(of: next.message.priority) == level,
                 !hasExpired(next, awaitedBy: consumer), !usesGroups || MessageGroup(next.message) == nil
             else { return false }
             let isReserved = reserveDelivery(next)

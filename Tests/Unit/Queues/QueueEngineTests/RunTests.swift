@@ -59,6 +59,14 @@ extension RunMap<Int, Numbers> {
         #expect(shared.deliveries.map(\.broker) == [1, 2, 1, 2, 2, 2, 2])
     }
 
+    @Test func `a run ends at another priority`() throws {
+        let queue = try QueueHarness(["x-max-priority": .long(3)])
+        for priority in ["2", "1", "2"] { queue.publish(count: 2, headers: ["priority": priority]) }
+        queue.consume(prefetch: 6)
+        #expect(queue.runLengths == [2, 2, 2])
+        #expect(queue.deliveries.map(\.ref.id) == [0, 1, 4, 5, 2, 3])
+    }
+
     private static let arguments: [FieldTable] = [
         [:], ["x-message-ttl": .long(50)], ["x-max-length": .long(20)], ["x-max-priority": .long(3)],
         ["x-queue-type": .text("quorum"), "x-delivery-limit": .long(2)], ["x-single-active-consumer": .bool(true)],
@@ -68,7 +76,7 @@ extension RunMap<Int, Numbers> {
     func `a queue has the same transcript with and without runs`(arguments: FieldTable, seed: UInt64) throws {
         let (withRuns, longestRun) = try transcript(arguments, seed: seed, formsRuns: true)
         #expect(try withRuns == transcript(arguments, seed: seed, formsRuns: false).lines)
-        #expect(longestRun > 1 || arguments["x-max-priority"] != nil)
+        #expect(longestRun > 1)
     }
 
     private func transcript(_ arguments: FieldTable, seed: UInt64, formsRuns: Bool) throws -> (lines: [String], Int) {
@@ -80,7 +88,9 @@ extension RunMap<Int, Numbers> {
         for step in 0..<200 {
             if step == 100 { lines += queue.consume(on: 2, prefetch: 7) }
             switch Int.random(in: 0..<6, using: &random) {
-            case 0, 1: lines += queue.publish(count: .random(in: 1...10, using: &random))
+            case 0, 1:
+                let priority = Int.random(in: 0...7, using: &random)
+                lines += queue.publish(count: .random(in: 1...10, using: &random), headers: ["priority": "\(priority)"])
             case 2: lines += queue.wait(milliseconds: 20)
             default:
                 let node: Int32 = step < 100 ? 1 : .random(in: 1...2, using: &random)
