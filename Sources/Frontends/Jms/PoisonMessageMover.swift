@@ -3,6 +3,7 @@
 // stored.
 //
 // Each queue moves one message at a time, which bounds the memory. On a full disk, it waits for its `DeadLetterTurn`.
+// The messages of a temporary queue are read at once instead, because the queue may end with its consumer.
 //
 // Owner: the engine's event loop.
 
@@ -22,7 +23,7 @@ struct PoisonMessage {
 
     let channel: SessionChannel
     let tag: UInt64
-    let delivery: Delivery
+    var delivery: Delivery
     let destination: JmsDestination
     let failure: DeliveryFailure
     /// Called at most once, if the connection should not wait for the outcome.
@@ -34,26 +35,38 @@ final class PoisonMessageMover {
     /// Connections wait this long for one move. Their later acknowledgements may be needed to free the disk.
     private static let maxConnectionWait = Duration.seconds(5)
 
+    private struct BacklogId: Hashable {
+        let queue: Uuid
+        /// Set in a temporary queue.
+        let message: Int64?
+
+        init(_ delivery: Delivery) {
+            queue = delivery.proxy.queue.id
+            message = delivery.proxy.queue.temporaryHome == nil ? nil : delivery.firstId
+        }
+    }
+
     private struct Backlog {
         var messages = Deque<PoisonMessage>()
         var isDelayed = false
     }
 
     private unowned let engine: LoopEngine
-    /// By queue. The first message of each is being moved.
-    private var backlogs: [Uuid: Backlog] = [:]
+    /// The first message of each is being moved.
+    private var backlogs: [BacklogId: Backlog] = [:]
+    private var isSweepScheduled = false
 
     init(_ engine: LoopEngine) { self.engine = engine }
 
     func add(_ message: PoisonMessage) {
-        let id = message.delivery.proxy.queue.id
+        let id = BacklogId(message.delivery)
         let isFirst = backlogs[id] == nil
         backlogs[id, default: Backlog()].messages.append(message)
         if backlogs[id]?.isDelayed == true { message.onDelay() }
         if isFirst { moveFirst(of: id) }
     }
 
-    private func moveFirst(of id: Uuid) {
+    private func moveFirst(of id: BacklogId) {
         guard let message = backlogs[id]?.messages.first else {
             backlogs[id] = nil
             return
@@ -61,16 +74,35 @@ final class PoisonMessageMover {
         let timer = engine.after(PoisonMessageMover.maxConnectionWait) { self.markDelayed(id) }
         move(message) { [self] outcome in
             engine.loop.cancel(timer)
+            // The delivery may have been detached from its consumer meanwhile.
+            guard let message = backlogs[id]?.messages.first else { preconditionFailure("a move must have a backlog") }
             finish(message, outcome: outcome)
             backlogs[id]?.messages.removeFirst()
             moveFirst(of: id)
         }
     }
 
-    private func markDelayed(_ id: Uuid) {
+    private func markDelayed(_ id: BacklogId) {
         guard backlogs[id]?.isDelayed == false, let messages = backlogs[id]?.messages else { return }
         backlogs[id]?.isDelayed = true
         for message in messages { message.onDelay() }
+        scheduleSweep()
+    }
+
+    /// The successor of a durable subscriber, single active consumer or group owner must not wait for a delayed move,
+    /// because its acknowledgements may be needed to free the disk.
+    private func scheduleSweep() {
+        guard !isSweepScheduled, backlogs.values.contains(where: \.isDelayed) else { return }
+        isSweepScheduled = true
+        engine.after(.seconds(1)) { [self] in
+            isSweepScheduled = false
+            for (id, backlog) in backlogs.sorted(by: { $0.key.queue < $1.key.queue }) where backlog.isDelayed {
+                for index in backlog.messages.indices {
+                    backlogs[id]?.messages[index].delivery.detachFromCanceledConsumer()
+                }
+            }
+            scheduleSweep()
+        }
     }
 
     private func move(_ message: PoisonMessage, completion: @escaping (PoisonMessage.Outcome) -> Void) {
@@ -79,7 +111,7 @@ final class PoisonMessageMover {
             guard !engine.isClosed else { return }
             switch reply {
             case .responded(let response) where response.rejection == .diskFull:
-                markDelayed(proxy.queue.id)
+                markDelayed(BacklogId(message.delivery))
                 engine.after(DeadLetterTurn.pollInterval) { self.move(message, completion: completion) }
             case .responded(let response):
                 guard let entry = response.delivery?.entries.first, let queue = engine.table.queues[proxy.queue.id]

@@ -16,7 +16,7 @@ from disk_faults import FaultyDisk
 from full_disk_fixtures import VALUE, Writer, keys, make_topic, small_disk  # noqa: F401
 from harness import FULL, run_as_root, until
 from jms_fixtures import make_jms  # noqa: F401
-from openwire_client import Ack, Refused, logged_in
+from openwire_client import Ack, Refused, logged_in, topic as jms_topic
 from queue_clients import KafkaClient, receive_until
 from share_groups import SETTINGS
 
@@ -176,6 +176,48 @@ def test_poison_messages_that_wait_for_their_turn_outlive_their_connection(make_
     consumers["second"].close()
     (small_disk / "filler").unlink()
     until(lambda: (count(channel, "ActiveMQ.DLQ"), count(channel, "second")) == (3, 1))
+
+
+@pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
+@pytest.mark.parametrize("arguments, group", [({"x-single-active-consumer": True}, None), ({}, "orders")])
+def test_a_successor_does_not_wait_for_poison_messages_on_a_full_disk(make_jms, small_disk, arguments, group):
+    broker = make_jms(f"log.dirs={small_disk / 'data'}", "martlet.disk.reserve.bytes=16777216")
+    channel = connect(broker).channel()
+    declare(channel, "ActiveMQ.DLQ")
+    channel.queue_declare("jobs", durable=True, arguments=arguments)
+    first = logged_in(broker.jms_port)
+    for text in "abcd":
+        first.send("jobs", text, group=group)
+    first.subscribe("jobs", prefetch=2)
+    deliveries = [first.receive(), first.receive()]
+    leave_free(small_disk, 8 << 20)
+    until(lambda: "nearly full" in broker.log.read_text())
+    for delivery in deliveries:
+        first.acknowledge(delivery, Ack.POISON)
+    first.close()
+    successor = logged_in(broker.jms_port).subscribe("jobs")
+    assert [successor.receive().text for _ in range(2)] == ["c", "d"]
+    (small_disk / "filler").unlink()
+    successor.close()
+    until(lambda: (count(channel, "ActiveMQ.DLQ"), count(channel, "jobs")) == (2, 2))
+
+
+@pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
+def test_poison_messages_on_a_full_disk_outlive_a_nondurable_subscription(make_jms, small_disk):
+    broker = make_jms(f"log.dirs={small_disk / 'data'}", "martlet.disk.reserve.bytes=16777216")
+    channel = connect(broker).channel()
+    declare(channel, "ActiveMQ.DLQ")
+    client = logged_in(broker.jms_port).subscribe(jms_topic("events"))
+    for text in "ab":
+        client.send(jms_topic("events"), text)
+    deliveries = [client.receive(), client.receive()]
+    leave_free(small_disk, 8 << 20)
+    until(lambda: "nearly full" in broker.log.read_text())
+    for delivery in deliveries:
+        client.acknowledge(delivery, Ack.POISON)
+    client.unsubscribe()
+    (small_disk / "filler").unlink()
+    until(lambda: count(channel, "ActiveMQ.DLQ") == 2)
 
 
 @pytest.mark.release

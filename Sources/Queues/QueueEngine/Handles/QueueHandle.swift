@@ -200,6 +200,13 @@ package final class QueueHandle {
         markDue()
     }
 
+    /// Turns a consumer's unacked messages into those of a get. Only a new attachment can tell the leader.
+    func detachFromConsumer(_ receipt: DeliveryReceipt) {
+        let count = unacked.moveToGets(receipt.ids, from: receipt.consumer)
+        orderedConsumers.countUnacked(-count, by: receipt.consumer)
+        if count > 0 { detach() }
+    }
+
     // MARK: To the leader
 
     /// Schedules `flush` for the engine's next step.

@@ -30,6 +30,15 @@ struct UnackedMessages {
         count -= removed
         return removed
     }
+
+    /// Returns how many of the messages were there.
+    mutating func moveToGets(_ ids: Range<Int64>, from consumer: Int64?) -> Int {
+        let moved = ids.compactMap { runs[consumer]?.removeRun(at: $0, maxCount: 1) }
+        if runs[consumer]?.isEmpty == true { runs[consumer] = nil }
+        count -= moved.count
+        for refs in moved { _ = insert(refs, consumer: nil) }
+        return moved.count
+    }
 }
 
 extension RunMap<Int64, MessageRefs> {

@@ -48,8 +48,8 @@ package struct DeliveryRun: Sendable {
 /// Identifies delivered messages when they are settled.
 struct DeliveryReceipt: Sendable {
     var ids: Range<Int64>
-    /// Nil for a get.
-    let consumer: Int64?
+    /// Nil for a get, and after `Delivery.detachFromCanceledConsumer`.
+    var consumer: Int64?
     /// The log truncations that the handle had seen at the delivery. After a later one, an ID may name another message.
     let truncationCount: Int32
     /// The messages went to a browser, so settling them only frees prefetch capacity.

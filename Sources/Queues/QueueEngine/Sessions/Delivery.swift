@@ -16,6 +16,14 @@ package struct Delivery: Run {
         part.receipt.ids = firstId + Int64(positions.lowerBound)..<firstId + Int64(positions.upperBound)
         return part
     }
+
+    /// Keeps the messages unacked like those of a get, so that the consumer's successor does not wait for them. Does
+    /// nothing while the consumer exists, or in a temporary queue, whose handle could lose acks when it reattaches.
+    package mutating func detachFromCanceledConsumer() {
+        guard let id = receipt.consumer, !proxy.hasConsumer(id), proxy.queue.temporaryHome == nil else { return }
+        proxy.detachFromConsumer(receipt)
+        receipt.consumer = nil
+    }
 }
 
 /// Deliveries by delivery tag.

@@ -95,6 +95,12 @@ package final class QueueProxy {
         engine.run(on: handleLoop) { [queue] in $0.handles[queue.id]?.remove(consumer: id) }
     }
 
+    func hasConsumer(_ id: Int64) -> Bool { consumerIds.contains(id) }
+
+    func detachFromConsumer(_ receipt: DeliveryReceipt) {
+        engine.run(on: handleLoop) { [queue] in $0.handles[queue.id]?.detachFromConsumer(receipt) }
+    }
+
     func setPrefetch(_ prefetch: Prefetch, of id: Int64) {
         engine.run(on: handleLoop) { [queue] in $0.handles[queue.id]?.setPrefetch(prefetch, of: id) }
     }
