@@ -27,7 +27,7 @@ import Testing
     @Test func `a node killed on a full disk restarts, but may need free space to serve`() {
         // A negative value means that other processes consume any freed space.
         let free = [-5000, -2000, -500, 0, 1, 30, 100, 300, 1000, 100_000]
-        for seed in TestLevel.seeds(standard: 2, release: 20) {
+        for seed in TestLevel.seeds(standard: 2, full: 20) {
             #expect(StopOnFullDisk.run(seed: seed, free: free, isKilled: true).violations.isEmpty, "seed \(seed)")
         }
     }

@@ -19,7 +19,7 @@ import Testing
     @Test(arguments: Scenario.all.map(\.name)) func `a scenario violates no invariant`(name: String) throws {
         let scenario = try Self.scenario(name)
         Self.expectNoViolations(
-            scenario, seeds: TestLevel.seeds(standard: scenario.standardSeeds, release: scenario.releaseSeeds))
+            scenario, seeds: TestLevel.seeds(standard: scenario.standardSeeds, full: scenario.fullSeeds))
     }
 
     @Test func `durability guarantees hold after a kill or power loss at any disk operation`() throws {
@@ -30,7 +30,7 @@ import Testing
         Self.expectNoViolations(try Self.scenario("sweep"), seeds: seeds)
     }
 
-    @Test(arguments: TestLevel.seeds(standard: 1, release: 10, from: 0))
+    @Test(arguments: TestLevel.seeds(standard: 1, full: 10, from: 0))
     func `the share group scenario exercises offset resets`(block: UInt64) {
         let seeds = block * 40 + 1...block * 40 + 40
         #expect(seeds.contains { ShareGroupScenario.runCountingResets(seed: $0).1 > 0 })
@@ -43,7 +43,7 @@ import Testing
         #expect(scenario.run(7).traceHash == scenario.run(7).traceHash)
     }
 
-    /// A scenario, its seed count at the release level, and events that must appear in the traces of those seeds.
+    /// A scenario, its full seed count, and events that must appear in the traces of those seeds.
     private static let tracedScenarios: [(String, Int, [String])] = [
         ("kills", 100, ["POWER CUT", "KILL", "acknowledged"]), ("disk", 100, ["acknowledged"]),
         ("sweep", 100, ["POWER CUT"]), ("commits", 100, ["KILL"]),
@@ -56,14 +56,14 @@ import Testing
     /// Each process has a different hash seed, so this finds code that depends on set or dictionary order. The standard
     /// level skips the two full-cluster scenarios, which are the slowest.
     @Test(arguments: tracedScenarios.filter { TestLevel.isRelease || !["cluster", "transactions"].contains($0.0) })
-    func `two processes print identical traces`(name: String, releaseSeeds: Int, events: [String]) throws {
-        let seeds = TestLevel.isRelease ? releaseSeeds : 1
+    func `two processes print identical traces`(name: String, fullSeeds: Int, events: [String]) throws {
+        let seeds = TestLevel.isFull ? fullSeeds : 1
         let first = try Self.trace(of: name, seeds: seeds)
         let second = try Self.trace(of: name, seeds: seeds)
         #expect(first == second)
         let text = String(decoding: first, as: UTF8.self)
         #expect(text.hasSuffix("\(seeds) passed, 0 failed\n"))
-        guard TestLevel.isRelease else { return }
+        guard TestLevel.isFull else { return }
         for event in events { #expect(text.contains(event)) }
     }
 

@@ -5,8 +5,11 @@ import Foundation
 enum TestLevel {
     /// True in `make test-release`. Plain `swift test` runs the standard level.
     static let isRelease = ProcessInfo.processInfo.environment["MARTLET_TEST_LEVEL"] == "release"
+    /// True in `make check`.
+    static let isFull = ProcessInfo.processInfo.environment["MARTLET_FULL"] == "1"
 
-    static func seeds(standard: UInt64, release: UInt64, from first: UInt64 = 1) -> Range<UInt64> {
-        first..<first + (isRelease ? release : standard)
+    /// The release level runs half of the full count.
+    static func seeds(standard: UInt64, full: UInt64, from first: UInt64 = 1) -> Range<UInt64> {
+        first..<first + (isFull ? full : isRelease ? max(standard, full / 2) : standard)
     }
 }

@@ -9,14 +9,14 @@ package struct Scenario: Sendable {
     package let name: String
     /// The number of seeds that `make test` runs.
     package let standardSeeds: UInt64
-    /// The number of seeds that `make test-release` runs.
-    package let releaseSeeds: UInt64
+    /// The number of seeds that `make check PART=seeds` runs. `make test-release` runs half of them.
+    package let fullSeeds: UInt64
     package let run: Run
 
-    private init(_ name: String, standard: UInt64, release: UInt64, run: @escaping Run) {
+    private init(_ name: String, standard: UInt64, full: UInt64, run: @escaping Run) {
         self.name = name
         self.standardSeeds = standard
-        self.releaseSeeds = release
+        self.fullSeeds = full
         self.run = { seed in
             Assertions.enable()
             return run(seed)
@@ -24,39 +24,39 @@ package struct Scenario: Sendable {
     }
 
     package static let all: [Scenario] = [
-        Scenario("kills", standard: 5, release: 100, run: ProduceAndFetch.run),
-        Scenario("disk", standard: 5, release: 100, run: FailingDisk.run),
+        Scenario("kills", standard: 5, full: 100, run: ProduceAndFetch.run),
+        Scenario("disk", standard: 5, full: 100, run: FailingDisk.run),
         // A separate test covers every crash point of the first history.
-        Scenario("sweep", standard: 3, release: 3, run: CrashSweep.run),
-        Scenario("log", standard: 50, release: 2000, run: LogModel.run),
-        Scenario("commits", standard: 5, release: 100, run: CommitOffsets.run),
-        Scenario("groups", standard: 3, release: 100, run: GroupScenario.run),
-        Scenario("replicas", standard: 10, release: 1000, run: ReplicaScenario.run),
-        Scenario("outage", standard: 3, release: 40, run: GroupOutage.run),
-        Scenario("raft", standard: 5, release: 200, run: QuorumHistory.run),
-        Scenario("cluster", standard: 2, release: 40, run: ClusterScenario.run),
-        Scenario("transactions", standard: 2, release: 20, run: ClusterScenario.runWithTransactions),
-        Scenario("guarantees", standard: 2, release: 24, run: GuaranteeScenario.run),
-        Scenario("absent-replica", standard: 1, release: 4, run: GuaranteeScenario.runWithAbsentReplica),
-        Scenario("controller", standard: 3, release: 40, run: ControllerScenario.run),
-        Scenario("shares", standard: 10, release: 400, run: ShareScenario.run),
-        Scenario("share-states", standard: 5, release: 100, run: ShareStates.run),
-        Scenario("share-groups", standard: 10, release: 400, run: ShareGroupScenario.run),
-        Scenario("share-outage", standard: 2, release: 9, run: ShareOutage.run),
-        Scenario("deaths", standard: 3, release: 100, run: FailoverScenario.run),
-        Scenario("idle", standard: 2, release: 20, run: IdleScenario.run),
-        Scenario("queues", standard: 2, release: 12, run: QueueScenario.run),
-        Scenario("amqp", standard: 2, release: 24, run: AmqpScenario.run),
-        Scenario("delays", standard: 2, release: 8, run: DelayScenario.run),
-        Scenario("bucket", standard: 2, release: 6, run: BucketScenario.run),
-        Scenario("queue-faults", standard: QueueFaults.count, release: 3 * QueueFaults.count, run: QueueFaults.run),
+        Scenario("sweep", standard: 3, full: 3, run: CrashSweep.run),
+        Scenario("log", standard: 50, full: 2000, run: LogModel.run),
+        Scenario("commits", standard: 5, full: 100, run: CommitOffsets.run),
+        Scenario("groups", standard: 3, full: 100, run: GroupScenario.run),
+        Scenario("replicas", standard: 10, full: 1000, run: ReplicaScenario.run),
+        Scenario("outage", standard: 3, full: 40, run: GroupOutage.run),
+        Scenario("raft", standard: 5, full: 200, run: QuorumHistory.run),
+        Scenario("cluster", standard: 2, full: 40, run: ClusterScenario.run),
+        Scenario("transactions", standard: 2, full: 20, run: ClusterScenario.runWithTransactions),
+        Scenario("guarantees", standard: 2, full: 24, run: GuaranteeScenario.run),
+        Scenario("absent-replica", standard: 1, full: 4, run: GuaranteeScenario.runWithAbsentReplica),
+        Scenario("controller", standard: 3, full: 40, run: ControllerScenario.run),
+        Scenario("shares", standard: 10, full: 400, run: ShareScenario.run),
+        Scenario("share-states", standard: 5, full: 100, run: ShareStates.run),
+        Scenario("share-groups", standard: 10, full: 400, run: ShareGroupScenario.run),
+        Scenario("share-outage", standard: 2, full: 9, run: ShareOutage.run),
+        Scenario("deaths", standard: 3, full: 100, run: FailoverScenario.run),
+        Scenario("idle", standard: 2, full: 20, run: IdleScenario.run),
+        Scenario("queues", standard: 2, full: 12, run: QueueScenario.run),
+        Scenario("amqp", standard: 2, full: 24, run: AmqpScenario.run),
+        Scenario("delays", standard: 2, full: 8, run: DelayScenario.run),
+        Scenario("bucket", standard: 2, full: 6, run: BucketScenario.run),
+        Scenario("queue-faults", standard: QueueFaults.count, full: 3 * QueueFaults.count, run: QueueFaults.run),
         Scenario(
-            "large-queues", standard: LargeQueueScenario.faultCount, release: 2 * LargeQueueScenario.faultCount,
+            "large-queues", standard: LargeQueueScenario.faultCount, full: 2 * LargeQueueScenario.faultCount,
             run: LargeQueueScenario.run),
-        Scenario("combined", standard: 2, release: 8, run: CombinedScenario.run),
-        Scenario("streams", standard: 5, release: 200, run: StreamsScenario.run),
-        Scenario("balance", standard: 2, release: 2, run: BalanceScenario.run),
-        Scenario("mirror", standard: 2, release: 20, run: MirrorScenario.run),
-        Scenario("open-transaction", standard: 3, release: 10, run: OpenTransaction.run),
+        Scenario("combined", standard: 2, full: 8, run: CombinedScenario.run),
+        Scenario("streams", standard: 5, full: 200, run: StreamsScenario.run),
+        Scenario("balance", standard: 2, full: 2, run: BalanceScenario.run),
+        Scenario("mirror", standard: 2, full: 20, run: MirrorScenario.run),
+        Scenario("open-transaction", standard: 3, full: 10, run: OpenTransaction.run),
     ]
 }
