@@ -262,11 +262,12 @@ def test_an_accepted_stale_copy_runs_until_it_has_caught_up(make_broker, target)
     mirror.wait_for_state("t", "stale")
 
 
-def test_an_accepted_stale_copy_of_a_live_topic_is_not_stopped_again(make_broker, target):
-    source = make_broker(*SETTINGS, QUICK_CLEANER)
+def test_an_accepted_stale_copy_of_a_live_topic_is_not_stopped_again(proxied, target):
+    source = proxied.broker
+    run(source, "cluster", "set", "log.cleaner.backoff.ms=50")
     create_compacted_topic(source, "t", delete_retention_ms=1)
     write_keys(source, "t", ("a", 0))
-    mirror = Mirror(target).create(source, "t", "--throttle", "2M").wait_until_caught_up("t")
+    mirror = Mirror(target).create(proxied.proxy, "t", "--throttle", "2M").wait_until_caught_up("t")
     mirror.run("pause")
     writer, numbers = producer(source, batch_num_messages=1), itertools.count()
 
@@ -280,15 +281,17 @@ def test_an_accepted_stale_copy_of_a_live_topic_is_not_stopped_again(make_broker
     until(lambda: len(values(source, "t")) < 25)
     mirror.run("resume")
     mirror.wait_for_state("t", "stale")
-    mirror.run("resume", "t", "--skip")
-    # The copy passes several earlier ends of the source, and stays behind.
-    for copied in (1, 31, 46, 61):
-        until(lambda copied=copied: offset_range(target, "t")[1] > copied or mirror.partitions("t")[0]["state"] == "stale")
-        for _ in range(5):
-            end = offset_range(source, "t")[1]
+    remaining_writes = iter(range(20))
+
+    def write_as_much_as_is_copied(request, frame):
+        """Lets the copy pass several earlier ends of the source without catching up."""
+        for _ in itertools.islice(remaining_writes, len(frame) // 400_000):
             write()
-            if offset_range(target, "t")[1] >= end:
-                pytest.skip("the writer was too slow; a copy that has caught up may rightly stop again")
+        return frame
+
+    proxied.proxy.on_response = write_as_much_as_is_copied
+    mirror.run("resume", "t", "--skip")
+    until(lambda: offset_range(target, "t")[1] > 61, 60, "the copy has stopped again")
     mirror.run("resume", "--throttle", "100M")
     mirror.wait_until_caught_up()
 
