@@ -37,7 +37,7 @@ package final class QueueSession {
     private var channelsWithConfirms: [SessionChannel] = []
     /// Bytes of pending publishes. After the connection closes, they count against the engine's message memory.
     package private(set) var publishingBytes = 0
-    /// The bytes that may still be published before the session yields.
+    /// The bytes that the session has published in its current turn.
     private var turnBytes = 0
     private var isBlocked = false
     /// Whether the front end is holding publishes back; see `SessionOptions.FlowControl.byFrontend`.
@@ -176,9 +176,9 @@ package final class QueueSession {
     // MARK: Commands
 
     private func processCommands() {
-        turnBytes = engine.consumers.isEmpty ? .max : QueueSession.publishBytesPerTurn
+        turnBytes = 0
         while !isBlocked, !isPostponed, !isClosing, !output.isBackedUp, let command = backlog.first {
-            guard engine.work.isWithin(engine.commandSlice), turnBytes > 0 else { return postpone() }
+            guard engine.work.isWithin(engine.commandSlice), fitsTurn(command) else { return postpone() }
             engine.work.spend(1)
             if case .close = command.operation, channels.values.contains(where: \.isSuspended) { return }
             if let channel = channels[command.channel], channel.isSuspended {
@@ -200,6 +200,11 @@ package final class QueueSession {
                 fail(channels[command.channel], error: error.at(command.ticket))
             }
         }
+    }
+
+    /// A run is checked before it starts, because one can be as large as the whole turn.
+    private func fitsTurn(_ command: Command) -> Bool {
+        turnBytes == 0 || engine.consumers.isEmpty || turnBytes + command.byteCount <= QueueSession.publishBytesPerTurn
     }
 
     /// Whether a lack of memory or disk space stops the connection at its next publish.
@@ -252,7 +257,7 @@ package final class QueueSession {
 
     func beginPublish(_ byteCount: Int) {
         publishingBytes += byteCount
-        turnBytes -= byteCount
+        turnBytes += byteCount
     }
 
     func finishPublish(_ byteCount: Int) {
