@@ -46,7 +46,11 @@ private final class Failures: Sendable {
     }
 }
 
-private struct FailingFileSystem: FileSystem, Disk {
+extension Failures: Disk {
+    func sync() throws(FileError) { try throwIfInjected("sync", "disk") }
+}
+
+private struct FailingFileSystem: FileSystem {
     private let real = RealFileSystem()
     let failures: Failures
     var hasDisk = false
@@ -73,8 +77,7 @@ private struct FailingFileSystem: FileSystem, Disk {
         try failures.throwIfInjected("syncDirectory", path)
         try real.syncDirectory(path)
     }
-    func disk(_ path: String) throws(FileError) -> (any Disk)? { hasDisk ? self : nil }
-    func sync() throws(FileError) { try failures.throwIfInjected("sync", "disk") }
+    func disk(_ path: String) throws(FileError) -> (any Disk)? { hasDisk ? failures : nil }
     func lock(_ path: String) throws(FileError) -> any FileLock { try real.lock(path) }
     func space(_ path: String) throws(FileError) -> (total: Int, free: Int) { try real.space(path) }
 }
