@@ -35,7 +35,7 @@ final class PoisonMessageMover {
     /// Connections wait this long for one move. Their later acknowledgements may be needed to free the disk.
     private static let maxConnectionWait = Duration.seconds(5)
 
-    private struct BacklogId: Hashable {
+    private struct BacklogId: Hashable, Comparable {
         let queue: Uuid
         /// Set in a temporary queue.
         let message: Int64?
@@ -43,6 +43,10 @@ final class PoisonMessageMover {
         init(_ delivery: Delivery) {
             queue = delivery.proxy.queue.id
             message = delivery.proxy.queue.temporaryHome == nil ? nil : delivery.firstId
+        }
+
+        static func < (left: BacklogId, right: BacklogId) -> Bool {
+            (left.queue, left.message ?? 0) < (right.queue, right.message ?? 0)
         }
     }
 
@@ -96,7 +100,7 @@ final class PoisonMessageMover {
         isSweepScheduled = true
         engine.after(.seconds(1)) { [self] in
             isSweepScheduled = false
-            for (id, backlog) in backlogs.sorted(by: { $0.key.queue < $1.key.queue }) where backlog.isDelayed {
+            for (id, backlog) in backlogs.sorted(by: { $0.key < $1.key }) where backlog.isDelayed {
                 for index in backlog.messages.indices {
                     backlogs[id]?.messages[index].delivery.detachFromCanceledConsumer()
                 }

@@ -200,11 +200,12 @@ package final class QueueHandle {
         markDue()
     }
 
-    /// Turns a consumer's unacked messages into those of a get. Only a new attachment can tell the leader.
-    func detachFromConsumer(_ receipt: DeliveryReceipt) {
-        let count = unacked.moveToGets(receipt.ids, from: receipt.consumer)
-        orderedConsumers.countUnacked(-count, by: receipt.consumer)
-        if count > 0 { detach() }
+    /// Turns a consumer's unacked messages into those of a get.
+    func detachDeliveries(_ ids: Range<Int64>, from consumer: Int64) {
+        for id in unacked.moveToGets(ids, from: consumer) {
+            orderedConsumers.countUnacked(-1, by: consumer)
+            send(.detachDelivery(id: id, consumer: consumer))
+        }
     }
 
     // MARK: To the leader

@@ -31,13 +31,13 @@ struct UnackedMessages {
         return removed
     }
 
-    /// Returns how many of the messages were there.
-    mutating func moveToGets(_ ids: Range<Int64>, from consumer: Int64?) -> Int {
+    /// Returns the IDs of the messages that were there.
+    mutating func moveToGets(_ ids: Range<Int64>, from consumer: Int64) -> [Int64] {
         let moved = ids.compactMap { runs[consumer]?.removeRun(at: $0, maxCount: 1) }
         if runs[consumer]?.isEmpty == true { runs[consumer] = nil }
         count -= moved.count
         for refs in moved { _ = insert(refs, consumer: nil) }
-        return moved.count
+        return moved.map(\.ids.lowerBound)
     }
 }
 

@@ -68,7 +68,7 @@ final class StreamLeader: QueueLeader {
                 traffic.countAppend(batch, result: result, at: engine.loop.now)
                 send(.appended(number: number, result))
             }
-        case .settle: break
+        case .settle, .detachDelivery: break
         case .cancel(let id): readers.removeAll { $0.consumer.broker === broker && $0.consumer.options.id == id }
         case .setPrefetch(let id, let prefetch): leaderConsumer(id)?.options.prefetch = prefetch
         case .request(let number, .consume(let options)):

@@ -106,6 +106,7 @@ package struct PeerMessageReader {
         case 4: try .setPrefetch(consumer: number(), prefetch: prefetch())
         case 5: try .request(number: number(), request())
         case 6: try .attach(attachment(epoch()))
+        case 7: try .detachDelivery(id: id(), consumer: number())
         default: throw MalformedPeerMessage()
         }
     }
@@ -284,6 +285,7 @@ extension ByteWriter {
             for id in ids.ids { put(id) }
             put(consumer ?? 0, disposition.rawValue)
         case .cancel(let consumer): put(3, consumer)
+        case .detachDelivery(let id, let consumer): put(7, id, consumer)
         case .setPrefetch(let consumer, let prefetch): put(4, consumer, Int64(prefetch.number))
         case .request(let number, let request):
             put(5, number)

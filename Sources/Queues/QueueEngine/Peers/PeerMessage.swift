@@ -137,6 +137,8 @@ package enum QueueCall: Sendable {
     case settle(IdList, consumer: Int64?, Disposition)
     /// For a single active or exclusive consumer, it is repeated if the client keeps its unacked messages.
     case cancel(consumer: Int64)
+    /// The broker keeps a canceled consumer's message unacked, as if from a get. Needs `ClusterFeature.commitChecks`.
+    case detachDelivery(id: Int64, consumer: Int64)
     case setPrefetch(consumer: Int64, prefetch: Prefetch)
     case request(number: Int64, QueueRequest)
 }

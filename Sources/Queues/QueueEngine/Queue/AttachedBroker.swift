@@ -45,6 +45,7 @@ package final class AttachedBroker {
             for delivery in attachment.unackedDeliveries { countUnacked(1, by: delivery.consumer) }
         }
         if case .settle(let ids, let consumer, _) = call { countUnacked(-ids.count, by: consumer) }
+        if case .detachDelivery(_, let consumer) = call { countUnacked(-1, by: consumer) }
     }
 }
 

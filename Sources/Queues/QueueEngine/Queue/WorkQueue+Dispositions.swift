@@ -34,6 +34,9 @@ extension WorkQueue {
                 handingOver.removeAll { $0.broker === broker && $0.options.id == id }
                 removeConsumer(id, of: broker)
                 markUsed()
+            case .call(.detachDelivery(let id, let consumer), let broker):
+                detachDelivery(id, from: consumer, of: broker)
+                count += 1
             case .call(.setPrefetch(let id, let prefetch), let broker):
                 (consumer(id, of: broker) ?? browser(id, of: broker))?.options.prefetch = prefetch
                 consumers.markChanged(id, of: broker)
@@ -113,6 +116,13 @@ extension WorkQueue {
 
     private func unackedRun(containing id: Int64) -> UnackedRun? {
         unacked.element(from: id).flatMap { $0.first <= id ? $0.run : nil }
+    }
+
+    private func detachDelivery(_ id: Int64, from consumer: Int64, of broker: AttachedBroker) {
+        guard var run = unacked.removeRun(at: id, maxCount: 1) else { return }
+        // The message may have been redelivered elsewhere.
+        if run.node == broker.node, run.consumer == consumer { run.consumer = nil }
+        unacked.insert(run, at: id)
     }
 
     private func drop(_ node: NodeId, loss: BrokerLoss) {

@@ -33,7 +33,7 @@ package final class WorkQueue {
         /// The attachment that last reported the messages, or that they were delivered to.
         let attachmentEpoch: Int64
         /// Nil for a get.
-        let consumer: Int64?
+        var consumer: Int64?
 
         var count: Int { refs.count }
 
@@ -178,7 +178,7 @@ package final class WorkQueue {
         case .append(let number, let batch, let isRetry, let isBestEffort) where !settings.rejectsWhenFull || isRetry:
             append(batch, as: Append(broker: broker, number: number, isBestEffort: isBestEffort), isRetry: isRetry)
         case .append, .request: requests.append((call, broker))
-        case .attach, .settle, .cancel, .setPrefetch: changes.append(.call(call, broker))
+        case .attach, .settle, .cancel, .detachDelivery, .setPrefetch: changes.append(.call(call, broker))
         }
     }
 

@@ -18,11 +18,11 @@ package struct Delivery: Run {
     }
 
     /// Keeps the messages unacked like those of a get, so that the consumer's successor does not wait for them. Does
-    /// nothing while the consumer exists, or in a temporary queue, whose handle could lose acks when it reattaches.
+    /// nothing while the consumer exists.
     package mutating func detachFromCanceledConsumer() {
-        guard let id = receipt.consumer, !proxy.hasConsumer(id), proxy.queue.temporaryHome == nil else { return }
-        proxy.detachFromConsumer(receipt)
-        receipt.consumer = nil
+        guard let consumer = receipt.consumer else { return }
+        let isDetached = proxy.detachDeliveries(receipt.ids, from: consumer)
+        if isDetached { receipt.consumer = nil }
     }
 }
 

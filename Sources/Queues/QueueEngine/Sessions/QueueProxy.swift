@@ -5,7 +5,9 @@
 // Owner: the event loop of the channels that use it.
 
 import Basics
+import ClusterImage
 import Environment
+import MetadataService
 
 /// Returns a run's outcome to the loop that it came from.
 struct PublishTicket: Sendable {
@@ -95,10 +97,11 @@ package final class QueueProxy {
         engine.run(on: handleLoop) { [queue] in $0.handles[queue.id]?.remove(consumer: id) }
     }
 
-    func hasConsumer(_ id: Int64) -> Bool { consumerIds.contains(id) }
-
-    func detachFromConsumer(_ receipt: DeliveryReceipt) {
-        engine.run(on: handleLoop) { [queue] in $0.handles[queue.id]?.detachFromConsumer(receipt) }
+    /// Returns false, and does nothing, while the consumer exists or the leader may run an older release.
+    func detachDeliveries(_ ids: Range<Int64>, from consumer: Int64) -> Bool {
+        guard !consumerIds.contains(consumer), engine.node.blockedFeatures[.commitChecks] == nil else { return false }
+        engine.run(on: handleLoop) { [queue] in $0.handles[queue.id]?.detachDeliveries(ids, from: consumer) }
+        return true
     }
 
     func setPrefetch(_ prefetch: Prefetch, of id: Int64) {

@@ -39,6 +39,19 @@ extension QueueHarness {
         #expect(queue.call(.setPrefetch(consumer: 2, prefetch: .limited(2)), from: 2) == ["deliver 2 to 2"])
     }
 
+    @Test func `a successor does not wait for a detached delivery, which can still be requeued`() throws {
+        let queue = try QueueHarness(["x-single-active-consumer": .bool(true)])
+        queue.consume(on: 1)
+        queue.consume(on: 2, prefetch: 2)
+        queue.publish(count: 2)
+        _ = queue.call(.cancel(consumer: 1))
+        #expect(queue.deliveries.map(\.ref.id) == [0])
+        _ = queue.call(.detachDelivery(id: 0, consumer: 1))
+        #expect(queue.deliveries.map(\.ref.id) == [0, 1])
+        _ = queue.call(.settle(IdList([0]), consumer: nil, .requeued))
+        #expect(queue.deliveries.map(\.ref.id) == [0, 1, 0])
+    }
+
     @Test(arguments: UInt64(1)...5)
     func `the free consumer with the highest priority and the oldest delivery is next`(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)

@@ -20,7 +20,7 @@ private func roundTrip(_ call: QueueCall) throws -> QueueCall {
     @Test func `drains, reads and a paused prefetch are decoded unchanged`() throws {
         let calls: [QueueCall] = [
             .request(number: 1, .drain(consumer: 7)), .request(number: 2, .read(id: 1 << 40)),
-            .setPrefetch(consumer: 7, prefetch: .paused),
+            .setPrefetch(consumer: 7, prefetch: .paused), .detachDelivery(id: 1 << 40, consumer: 7),
         ]
         for call in calls { #expect(try String(describing: roundTrip(call)) == String(describing: call)) }
         // The tag of `setPrefetch`, consumer 7 and a prefetch of -2, as varlongs.
