@@ -41,12 +41,12 @@ import Testing
         #expect(scenario.elections == 1 && scenario.committedCount > 0)
     }
 
-    @Test(arguments: TestLevel.seeds(standard: 3, release: 25))
+    @Test(arguments: TestLevel.seeds(standard: 3, full: 25))
     func `losing unsynced writes loses no committed records`(seed: UInt64) {
         _ = Self.run(seed, Self.faults { $0.kills = true }, voters: Int(seed % 7) + 1, observers: Int(seed % 2))
     }
 
-    @Test(arguments: TestLevel.seeds(standard: 3, release: 25, from: 26))
+    @Test(arguments: TestLevel.seeds(standard: 3, full: 25, from: 26))
     func `network faults never produce two leaders in one epoch`(seed: UInt64) {
         let faults = Self.faults {
             $0.lossPercent = 5
@@ -66,7 +66,7 @@ import Testing
             $0.diskLoss = true
         }
         var diskLosses = 0
-        for seed in TestLevel.seeds(standard: 4, release: 40) {
+        for seed in TestLevel.seeds(standard: 4, full: 40) {
             diskLosses += Self.run(seed, faults, voters: Int(seed % 4) + 2, observers: 0, isStatic: isStatic).diskLosses
         }
         #expect(diskLosses > 0)
@@ -77,7 +77,7 @@ import Testing
         var changes = 0
         var installs = 0
         var truncations = 0
-        for seed in TestLevel.seeds(standard: 5, release: 60) {
+        for seed in TestLevel.seeds(standard: 5, full: 60) {
             let faults = Self.faults {
                 $0.lossPercent = 3
                 $0.duplicatePercent = 5
@@ -95,7 +95,7 @@ import Testing
             truncations += scenario.truncations
         }
         // The full set of seeds must exercise every kind of event.
-        guard TestLevel.isRelease else { return }
+        guard TestLevel.isFull else { return }
         #expect(elections > 100 && changes > 20 && installs > 20 && truncations > 5)
     }
 }
