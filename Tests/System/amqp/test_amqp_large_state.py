@@ -1,8 +1,10 @@
 """Queues whose unacked messages and priority gaps need more offset ranges than one share state record holds (32,608)."""
+import select
 import struct
 
 import pytest
 from amqp_fixtures import amqp, make_amqp, method, opened  # noqa: F401
+from disk_faults import FaultyDisk
 from harness import until
 from queues_fixtures import take
 from share_groups import share_consumer
@@ -51,16 +53,14 @@ class Client:
             while int.from_bytes(self.expect(60, 80)[:8], "big") < end:
                 pass
 
-    def consume(self, count, prefetch=0):
-        """Returns the next `count` messages. Their delivery tags count from 1."""
+    def consume(self, numbers, prefetch=0):
+        """Expects the messages with these numbers. Their delivery tags count from 1."""
         self.call(60, 10, struct.pack(">IHB", 0, prefetch, 0))
         self.call(60, 20, b"\0\0" + QUEUE + b"\x01c\0\0\0\0\0")
-        numbers = []
-        for _ in range(count):
+        for number in numbers:
             self.expect(60, 60)
             self.payload()
-            numbers.append(int(self.payload()))
-        return numbers
+            assert int(self.payload()) == number
 
     def ack(self, tags):
         self.link.sendall(b"".join(method(1, 60, 80, struct.pack(">QB", tag, 0)) for tag in tags))
@@ -83,16 +83,31 @@ def test_only_the_unacked_half_is_redelivered_after_a_crash(amqp, count):
     client = Client(amqp)
     client.declare()
     client.publish(count)
-    assert client.consume(count) == list(range(count))
+    client.consume(range(count))
     client.ack(range(2, count + 1, 2))
     client.close_channel()
 
     client = kill_and_restart(amqp)
-    assert client.consume(count // 2) == list(range(0, count, 2))
+    client.consume(range(0, count, 2))
     assert client.declare(passive=True) == 0
     client.ack(range(count // 2, 0, -1))
     client.close_channel()
     assert kill_and_restart(amqp).declare(passive=True) == 0
+
+
+def test_close_waits_longer_than_ten_seconds_for_many_acknowledgements(make_amqp, tmp_path):
+    disk = FaultyDisk(tmp_path, tmp_path)
+    broker = make_amqp(environment=disk.environment)
+    client = Client(broker)
+    client.declare()
+    client.publish(200_000)
+    client.consume(range(200_000))
+    disk.syncs_hang = 1
+    client.link.sendall(method(1, 60, 80, struct.pack(">QB", 0, 1)) + method(1, 20, 40, b"\0\xc8\0\0\0\0\0"))
+    assert select.select([client.link], [], [], 12)[0] == []
+    disk.syncs_hang = 0
+    client.expect(20, 41)
+    assert kill_and_restart(broker).declare(passive=True) == 0
 
 
 @pytest.mark.parametrize("count", SIZES)
@@ -100,13 +115,13 @@ def test_methods_wait_for_a_large_requeue_and_purge(amqp, count):
     client = Client(amqp)
     client.declare()
     client.publish(count)
-    client.consume(count)
+    client.consume(range(count))
     client.ack(range(2, count + 1, 2))
     client.link.close()
     client.input.close()
 
     client = Client(amqp)
-    assert client.consume(count // 2) == list(range(0, count, 2))
+    client.consume(range(0, count, 2))
     client.call(60, 30, b"\x01c\0")
     client.link.sendall(method(1, 60, 120, struct.pack(">QB", 0, 3)))
     assert int.from_bytes(client.call(50, 30, b"\0\0" + QUEUE + b"\0")) == count // 2
@@ -118,14 +133,14 @@ def test_priority_order_holds_in_a_large_backlog(amqp, count):
     client = Client(amqp)
     client.declare(b"\x0ex-max-priorityb\x0a")
     client.publish(count)
-    assert client.consume(count) == [*range(1, count, 2), *range(0, count, 2)]
+    client.consume([*range(1, count, 2), *range(0, count, 2)])
 
 
 def test_unacked_amqp_messages_do_not_block_share_consumers(amqp):
     client = Client(amqp)
     client.declare()
     client.publish(20_001)
-    client.consume(20_000, prefetch=20_000)
+    client.consume(range(20_000), prefetch=20_000)
     worker = share_consumer(amqp.address, "queue.jobs", "queue.jobs")
     assert take(worker, 1) == ["0020000"]
     worker.close()

@@ -33,6 +33,8 @@ package final class QueueHandle {
     /// How long to wait for a responsive leader.
     static let timeout = Duration.seconds(30)
 
+    /// Extends a request's timeout for each ack or reject that the leader must handle first.
+    private static let timeoutPerDisposition = Duration.microseconds(100)
     /// The estimated memory of an unacked message's entries here and in its channel.
     private static let bytesPerUnacked = 208
     /// Lets the leader apply a huge acknowledgement over several event-loop iterations.
@@ -143,7 +145,7 @@ package final class QueueHandle {
         pendingRequests.append(
             PendingRequest(
                 number: engine.nextSerial(), request: request, precedingPublishCount: precedingPublishCount,
-                deadline: engine.loop.now + timeout,
+                deadline: engine.loop.now + timeout + QueueHandle.timeoutPerDisposition * unpersistedDispositions.count,
                 completion: completion))
         flushWithoutLinger()
     }

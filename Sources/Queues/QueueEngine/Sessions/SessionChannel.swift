@@ -197,24 +197,24 @@ package final class SessionChannel {
         guard settlements.isEmpty else {
             return onSettled.append { self.flush(within: timeout, completion: completion) }
         }
-        let proxies = unflushed.take()
-        var remaining = proxies.count + (pendingPublishCount > 0 ? 1 : 0)
-        guard remaining > 0 else { return completion(true) }
-        let timer = engine.after(timeout) {
-            remaining = -1
-            completion(false)
+        let deadline = engine.loop.now + timeout
+        if pendingPublishCount > 0 { engine.linger.flush() }
+        gather(unflushed.take()) { proxy, done in
+            proxy.sendRequest(.flush, within: timeout) { if case .timedOut = $0 { done(false) } else { done(true) } }
+        } completion: { [self] (areInTime: [Bool]) in
+            awaitPublishes(until: deadline) { completion($0 && !areInTime.contains(false)) }
         }
-        let finish = { [engine] in
-            remaining -= 1
-            guard remaining == 0 else { return }
+    }
+
+    private func awaitPublishes(until deadline: Instant, completion: @escaping (Bool) -> Void) {
+        guard pendingPublishCount > 0 else { return completion(true) }
+        var pending: ((Bool) -> Void)? = completion
+        let timer = engine.after(max(.zero, deadline - engine.loop.now)) { pending.take()?(false) }
+        onPublished.append { [engine] in
+            guard let completion = pending.take() else { return }
             engine.loop.cancel(timer)
             completion(true)
         }
-        if pendingPublishCount > 0 {
-            onPublished.append(finish)
-            engine.linger.flush()
-        }
-        for proxy in proxies { proxy.sendRequest(.flush, within: timeout + .seconds(1)) { _ in finish() } }
     }
 
     private func flush(_ ticket: ReplyTicket) {
