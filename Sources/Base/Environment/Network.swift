@@ -78,6 +78,8 @@ package protocol Transport: AnyObject {
     func setReading(_ isReading: Bool)
     /// When true, reads may be delayed briefly and batched with those of other connections.
     func setDeferred(_ isDeferred: Bool)
+    /// From now on, sends in large steps even while other connections have small responses.
+    func prioritizeSends()
     /// Stops reading and closes the connection once all queued data has been sent.
     func closeAfterSending()
     /// Closes the connection now, and drops unsent data.
@@ -88,6 +90,7 @@ extension Transport {
     package var principal: Principal { .anonymous }
     package var hasDelegationToken: Bool { false }
     package var descriptor: Int32? { nil }
+    package func prioritizeSends() {}
 }
 
 /// Receives a connection's events on its event loop.

@@ -271,6 +271,9 @@ package final class Call: Caller {
     /// Identifies the connection within this node.
     package var connectionNumber: UInt64 { session.connection.number }
 
+    /// See `Transport.prioritizeSends`.
+    func prioritizeSends() { session.transport.prioritizeSends() }
+
     /// Registers `action` to run when the connection closes, replacing any with the same name. Returns false if too
     /// many are registered.
     package func onConnectionClose(_ name: String, action: @escaping () -> Void) -> Bool {

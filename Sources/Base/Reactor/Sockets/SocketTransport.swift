@@ -38,6 +38,7 @@ package final class SocketTransport: Transport, EventSource {
     private var isSendBufferFull = false
     private var isResuming = false
     private var isDraining = false
+    private var hasSendPriority = false
     private var interest: Readiness = []
     private var watch: PollRegistration?
     private var handler: (any TransportHandler)?
@@ -100,6 +101,8 @@ package final class SocketTransport: Transport, EventSource {
             terminate(.failed(error))
         }
     }
+
+    package func prioritizeSends() { hasSendPriority = true }
 
     package var descriptor: Int32? { socket >= 0 ? socket : nil }
 
@@ -250,7 +253,7 @@ package final class SocketTransport: Transport, EventSource {
     private var fullSendBudget: Int {
         let other = owner.lastSmallSend
         let isReduced =
-            other.socket != socket
+            !hasSendPriority && other.socket != socket
             && other.at.nanoseconds > owner.now.nanoseconds - SocketTransport.reducedBudgetNanoseconds
         return isReduced ? SocketTransport.reducedSendBudgetBytes : SocketTransport.sendBudgetBytes
     }

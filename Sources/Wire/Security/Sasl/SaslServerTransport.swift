@@ -138,6 +138,7 @@ package final class SaslServerTransport: Transport, TransportHandler {
     package func send(_ chunks: [Outgoing]) { inner.send(chunks) }
     package func setReading(_ isReading: Bool) { inner.setReading(isReading) }
     package func setDeferred(_ isDeferred: Bool) { inner.setDeferred(isDeferred) }
+    package func prioritizeSends() { inner.prioritizeSends() }
     package func closeAfterSending() { inner.closeAfterSending() }
     package func close() { inner.close() }
 

@@ -130,6 +130,7 @@ final class SecureTransport: Transport, TransportHandler {
     }
 
     func setDeferred(_ isDeferred: Bool) { inner.setDeferred(isDeferred) }
+    func prioritizeSends() { inner.prioritizeSends() }
 
     func closeAfterSending() {
         guard state != .closed, !isDraining else { return }

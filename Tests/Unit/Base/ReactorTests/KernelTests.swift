@@ -136,7 +136,8 @@ private func exchange(
         }
     }
 
-    @Test func `the send budget shrinks when another connection sends small responses`() throws {
+    @Test(arguments: [false, true])
+    func `small responses shrink the send budget of connections without priority`(hasPriority: Bool) throws {
         let content = ByteSlice(pattern(2_000_000))
         let log = IterationLog()
         try withEnvironment(loops: 1, calls: IterationRecordingCalls(log: log)) { environment in
@@ -149,6 +150,7 @@ private func exchange(
                         let own = Confined(transport, to: transport.loop)
                         let other = first.withLock { exchange(&$0, with: own) }
                         (other?.value ?? transport).send([.bytes(content.prefix(1))])
+                        if hasPriority { transport.prioritizeSends() }
                         if other != nil { transport.send([.bytes(content)]) }
                     })
             }
@@ -161,7 +163,8 @@ private func exchange(
             _ = environment.inside { $0.index }
             // Later iterations depend on the clock.
             let sums = log.sent.withLock { $0.sorted { $0.key < $1.key }.map(\.value) }
-            #expect(sums[0] == 1 && sums[1] > 1 && sums[1] <= SocketTransport.reducedSendBudgetBytes + 1)
+            #expect(sums[0] == 1 && sums[1] > 1)
+            #expect((sums[1] > SocketTransport.reducedSendBudgetBytes + 1) == hasPriority)
             log.loop.withLock { $0 = nil }
         }
     }

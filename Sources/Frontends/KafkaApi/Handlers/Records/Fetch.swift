@@ -127,6 +127,8 @@ final class FetchHandler: ReadClient {
             if call.access?.isNode() ?? true {
                 incrementalSession?.idle.lastFetch = call.loop.now
                 recordFollowerProgress(follower)
+                // The small responses on a leader are mostly acknowledgements, which wait for the followers anyway.
+                call.prioritizeSends()
             }
         } else {
             maxBytes = min(maxBytes, call.maxFetchBytes)
