@@ -34,11 +34,13 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
     case amqpSelectors
     case commitChecks
     case mirrorGaps
+    case atomicCommits
+    case jmsScheduler
 
     /// The feature name under which nodes register their level.
     package static let levelName = "martlet.version"
     /// The level of this release.
-    package static let latestLevel: Int16 = 7
+    package static let latestLevel: Int16 = 8
 
     /// The lowest `martlet.version` level that supports the feature; 0 if all releases do.
     package var level: Int16 {
@@ -51,11 +53,14 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
         case .largeQueues: 5
         case .mirrors, .selectors, .amqpSelectors: 6
         case .commitChecks, .mirrorGaps: 7
+        case .atomicCommits, .jmsScheduler: 8
         }
     }
 
     /// Whether an Apache Kafka broker would silently ignore the feature.
-    var isIgnoredByKafka: Bool { [.delaysAndIds, .objectStorage, .balance, .mirrors, .selectors].contains(self) }
+    var isIgnoredByKafka: Bool {
+        [.delaysAndIds, .objectStorage, .balance, .mirrors, .selectors, .atomicCommits].contains(self)
+    }
 
     /// Whether Apache Kafka voters drop the metadata that the feature stores.
     var isDroppedByKafka: Bool { [.topicSettings, .groupSettings, .objectStorage, .balance, .mirrors].contains(self) }
@@ -76,6 +81,8 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
         case .amqpSelectors: "JMS clients, and selectors of AMQP bindings and consumers"
         case .commitChecks: "length checks before AMQP and JMS commits, and detection of repeated JMS sends"
         case .mirrorGaps: "mirror reset --since, and first copies that skip deleted records"
+        case .atomicCommits: "atomic AMQP and JMS commits"
+        case .jmsScheduler: "cron schedules and the management of scheduled JMS messages"
         case .bucketWriters: "writer IDs in object storage"
         case .largeQueues: "large numbers of unacked messages and disk reclamation for queues"
         case .queueRecovery: "fsync by default and exact redelivered flags for queues"

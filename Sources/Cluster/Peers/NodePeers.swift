@@ -33,6 +33,8 @@ package final class NodePeers {
         /// Delayed records being written to a delay log, and due records being released from it. Both wait for
         /// replication.
         case delayed, released
+        /// Requests to the coordinators of atomic commits, which must not wait behind markers.
+        case commits
     }
 
     private struct Key: Hashable {

@@ -10,6 +10,8 @@ package enum PeerRpc {
     case amqp(ByteSlice, reply: (ByteSlice) -> Void)
     /// An encoded `DelayRequest`. The reply is a `DelayReply` code, or nil if the request is malformed.
     case delay(ByteSlice, reply: (Int8?) -> Void)
+    /// An encoded `CommitRequest`. The reply is a `CommitStatus` code, or nil if the broker cannot tell.
+    case commit(ByteSlice, reply: (Int8?) -> Void)
 
     /// The time to add to a timeout for sending or storing `bytes`: one second per 8 MiB. Without it, a large message
     /// could time out on every attempt.
@@ -20,6 +22,10 @@ package enum PeerRpc {
         if !request.delays.isEmpty {
             self = .delay(request.delays) { code in
                 respond(WriteShareGroupStateResponse { $0.delays = code ?? $0.delays })
+            }
+        } else if !request.commit.isEmpty {
+            self = .commit(request.commit) { code in
+                respond(WriteShareGroupStateResponse { $0.commit = code ?? $0.commit })
             }
         } else if !request.mail.isEmpty {
             self = .amqp(request.mail) { receipt in respond(WriteShareGroupStateResponse { $0.receipt = receipt }) }
@@ -51,5 +57,14 @@ extension BrokerPeers {
         send(broker, request: request, lane: lane, timeout: timeout + PeerRpc.transferTime(of: payload)) {
             completion($0?.delays)
         }
+    }
+
+    /// Reports the status code, or nil if the broker did not respond.
+    package func sendCommitRequest(
+        _ payload: ByteSlice, to broker: NodeId?, timeout: Duration, completion: @escaping (Int8?) -> Void
+    ) {
+        var request = WriteShareGroupStateRequest()
+        request.commit = payload
+        send(broker, request: request, lane: .commits, timeout: timeout) { completion($0?.commit) }
     }
 }

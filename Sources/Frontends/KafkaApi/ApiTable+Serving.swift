@@ -140,6 +140,7 @@ extension ApiTable {
             case .amqp(let payload, let reply):
                 guard let amqp = call.shard.shares.queueFrontend else { return reply(.empty) }
                 amqp.receive(peerMessages: payload, completion: reply)
+            case .commit(_, let reply): reply(nil)
             case .delay(let payload, let reply):
                 guard let delayRequest = DelayRequest(payload) else { return reply(nil) }
                 call.shard.delays.receive(delayRequest, within: .seconds(4)) { reply($0.rawValue) }

@@ -60,6 +60,7 @@ package struct QueueStall: Hashable, Sendable {
         case publish = "store AMQP publishes"
         case read = "read the next message"
         case deadLetter = "route dead letters"
+        case commit = "finish a commit"
     }
 
     let topic: String
