@@ -33,6 +33,15 @@ package struct CoordinatorTopic: Sendable {
         ]
     }
 
+    /// `transactions`, as an AMQP or JMS commit creates it. A single replica syncs every append whatever the broker's
+    /// default is, as the queues do whose commits it decides.
+    package static let commitTransactions = CoordinatorTopic(
+        name: transactions.name, partitionCountSetting: transactions.partitionCountSetting,
+        replicationFactorSetting: transactions.replicationFactorSetting
+    ) { node, replicas in
+        transactions.settings(node, replicas) + (replicas == 1 ? [("flush.messages", "1")] : [])
+    }
+
     package static let shares = CoordinatorTopic(
         name: "__share_group_state", partitionCountSetting: BrokerKeys.shareCoordinatorStateTopicNumPartitions,
         replicationFactorSetting: BrokerKeys.shareCoordinatorStateTopicReplicationFactor

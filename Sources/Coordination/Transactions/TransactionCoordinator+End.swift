@@ -19,7 +19,7 @@ extension TransactionCoordinator {
         func rejected(_ code: ErrorCode) -> TransactionResult {
             .responding(token, reply: .decided(EndTxnResponse { $0.errorCode = code }))
         }
-        guard !request.transactionalId.isEmpty else { return rejected(.invalidRequest) }
+        guard Self.isValidClientId(request.transactionalId) else { return rejected(.invalidRequest) }
         guard let known = transactions[request.transactionalId] else { return rejected(.invalidProducerIdMapping) }
         var result = TransactionResult()
         switch isTransactionV2 ? known.version2Decision(on: request) : known.legacyDecision(on: request) {

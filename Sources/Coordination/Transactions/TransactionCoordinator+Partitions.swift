@@ -26,7 +26,7 @@ extension TransactionCoordinator {
         _ partitions: Set<TopicPartition>, to id: String, producer: ProducerIdentity, clientVersion: Int16,
         token: ReplyToken<ErrorCode>, result: inout TransactionResult, moment: Moment
     ) {
-        guard !id.isEmpty else { return result.respond(token, reply: .invalidRequest) }
+        guard Self.isValidClientId(id) else { return result.respond(token, reply: .invalidRequest) }
         switch find(id, producer: producer) {
         case .failure(let rejection): result.respond(token, reply: rejection.code)
         case .success(let known) where known.state.isEnding:
@@ -48,7 +48,7 @@ extension TransactionCoordinator {
     ) -> TransactionResult {
         var result = TransactionResult()
         let known: Result<Transaction, Rejection> =
-            id.isEmpty ? .failure(Rejection(code: .invalidRequest)) : find(id, producer: producer)
+            Self.isValidClientId(id) ? find(id, producer: producer) : .failure(Rejection(code: .invalidRequest))
         let results = partitions.map { partition -> (TopicPartition, ErrorCode) in
             switch known {
             case .failure(let rejection): (partition, rejection.code)
@@ -71,7 +71,7 @@ extension TransactionCoordinator {
     }
 
     /// Whether the record of the transaction fits into a batch of the log.
-    private func fits(_ id: String, transaction: Transaction) -> Bool {
+    func fits(_ id: String, transaction: Transaction) -> Bool {
         // A partition takes at most its topic's name and 12 bytes. 200 bytes cover the fixed fields and the batch
         // header.
         let upperBound = transaction.partitions.reduce(200 + id.utf8.count) { $0 + $1.topic.utf8.count + 12 }

@@ -64,6 +64,8 @@ package struct TransactionCoordinator: CoordinatorCore {
     static let markerWait: Duration = .milliseconds(100)
     /// The retry interval for aborting a timed-out transaction.
     static let abortInterval: Duration = .seconds(1)
+    /// The least time for which the outcome of an atomic commit is kept, for participants that are offline.
+    static let minCommitRetention: Duration = .seconds(7 * 86_400)
 
     package private(set) var transactions: [String: Transaction] = [:]
     /// The number of transactional IDs in each state. Their sum is `transactions.count`.
@@ -80,6 +82,8 @@ package struct TransactionCoordinator: CoordinatorCore {
     private var expirySweep = ExpirySweep()
 
     package init(_ settings: TransactionSettings) { self.settings = settings }
+
+    static func isValidClientId(_ id: String) -> Bool { !id.isEmpty && !id.hasPrefix(CommitId.prefix) }
 
     // MARK: Records
 
@@ -234,20 +238,21 @@ package struct TransactionCoordinator: CoordinatorCore {
     /// Deletes the next few transactional IDs that have been idle for `idExpiration`. Their producers must call
     /// InitProducerId again.
     private mutating func expire(_ result: inout TransactionResult, moment: Moment) {
-        let limit = settings.idExpiration.wholeMilliseconds
-        func isExpired(_ transaction: Transaction) -> Bool {
+        let expiration = settings.idExpiration
+        func isExpired(_ transaction: Transaction, id: String) -> Bool {
+            let limit = max(expiration, id.hasPrefix(CommitId.prefix) ? Self.minCommitRetention : .zero)
             let (age, didOverflow) = moment.expiryClock.milliseconds.subtractingReportingOverflow(
                 transaction.lastUpdateMs)
-            return transaction.state.hasNoTransaction && !didOverflow && age >= limit
+            return transaction.state.hasNoTransaction && !didOverflow && age >= limit.wholeMilliseconds
         }
         if expirySweep.needsStart(at: moment.now) {
-            let expired = transactions.compactMap { isExpired($0.value) ? $0.key : nil }
+            let expired = transactions.compactMap { isExpired($0.value, id: $0.key) ? $0.key : nil }
             expirySweep.start(expired, repeatingAt: moment.now + settings.idExpirationCheckInterval)
         }
         for _ in 0..<ExpirySweep.stepSize {
             guard let id = expirySweep.next() else { break }
             // The ID may have been used since the sweep started.
-            guard let transaction = transactions[id], isExpired(transaction) else { continue }
+            guard let transaction = transactions[id], isExpired(transaction, id: id) else { continue }
             replace(id, with: nil)
             result.records.append(TransactionRecord(id, value: nil, version: 0))
             result.endPart()

@@ -138,10 +138,14 @@ final class JmsTransactions {
             return routed
         }
         commit.willSettle = { for (consumer, entries) in acknowledged { consumer.forget(entries) } }
-        commit.run { failure in
+        commit.run { [connection] failure in
             switch failure {
             case nil: completion(nil)
             case .rolledBack(let reason): completion(.rolledBack(reason))
+            case .lostInput(let reason):
+                // The client would redeliver the message from its own memory, and could never commit it.
+                completion(.rolledBack(reason))
+                connection.reconnect(because: reason)
             case .incomplete(let reason):
                 completion(.jms("the commit failed, and some of its sends may be stored: \(reason)"))
             }

@@ -15,6 +15,7 @@ import KafkaProtocol
 import Monitoring
 import Peers
 import ShareGroups
+import Transactions
 
 extension ApiTable {
     static let serving: [Api] = [
@@ -140,7 +141,9 @@ extension ApiTable {
             case .amqp(let payload, let reply):
                 guard let amqp = call.shard.shares.queueFrontend else { return reply(.empty) }
                 amqp.receive(peerMessages: payload, completion: reply)
-            case .commit(_, let reply): reply(nil)
+            case .commit(let payload, let reply):
+                guard let commitRequest = CommitRequest(payload) else { return reply(nil) }
+                call.shard.transactions.receive(commitRequest) { reply($0?.rawValue) }
             case .delay(let payload, let reply):
                 guard let delayRequest = DelayRequest(payload) else { return reply(nil) }
                 call.shard.delays.receive(delayRequest, within: .seconds(4)) { reply($0.rawValue) }

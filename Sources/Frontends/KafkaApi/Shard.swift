@@ -84,7 +84,7 @@ package final class Shard {
         groups = GroupCoordinators(context, among: server.groupDrivers)
         transactions = TransactionCoordinators(context, groups: groups, among: server.transactionDrivers)
         shares = LocalShareGroups(context, groupCoordinators: groups, among: server.shareLoops)
-        delays = LoopDelays(context, among: server.delayLoops)
+        delays = LoopDelays(context, transactions: transactions, among: server.delayLoops)
         mirrors = LoopMirrors(context, groups: groups, shares: shares, throttles: server.mirrorThrottles)
         tiering =
             loop.index > 0 || !server.node.configuration.isBroker

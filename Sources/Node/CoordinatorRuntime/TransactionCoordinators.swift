@@ -1,6 +1,6 @@
 // One event loop's access to the transaction coordinators. It configures this node's coordinators, submits requests to
-// them, and performs their side effects: sending markers and aborting timed-out transactions. Only `addOrVerify` also
-// reaches coordinators on other nodes.
+// them, and performs their side effects: sending markers and aborting timed-out transactions. Only `addOrVerify` and
+// `send` also reach coordinators on other nodes.
 
 package import Basics
 import ClusterImage
@@ -101,6 +101,26 @@ package final class TransactionCoordinators {
                 partitions, to: id, producer: producer, clientVersion: clientVersion, token: token, moment: moment)
         } completion: { outcome in
             completion(outcome.reply { $0 })
+        }
+    }
+
+    // MARK: Atomic AMQP and JMS commits
+
+    /// Makes one attempt. Reports nil if the coordinator is unavailable, in which case the request may have taken effect.
+    package func send(_ request: CommitRequest, completion: @escaping (CommitStatus?) -> Void) {
+        let coordinator = context.peers.coordinator(of: request.id.transactionalId, in: .transactions)
+        guard coordinator != context.node.nodeId else { return receive(request, completion: completion) }
+        context.peers.sendCommitRequest(request.encoded, to: coordinator, timeout: .seconds(5)) {
+            completion($0.flatMap(CommitStatus.init))
+        }
+    }
+
+    /// Like `send`, for a coordinator on this node.
+    package func receive(_ request: CommitRequest, completion: @escaping (CommitStatus?) -> Void) {
+        submit(request.id.transactionalId) { core, token, moment in
+            core.handle(request, token: token, moment: moment)
+        } completion: {
+            completion(try? $0.get())
         }
     }
 

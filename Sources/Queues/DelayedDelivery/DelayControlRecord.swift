@@ -9,6 +9,7 @@ package import Basics
 package import Bytes
 package import DataPath
 package import Records
+package import Transactions
 
 /// Adjacent records in one batch: the first record's offset, and their byte position and size within the batch.
 package struct RecordSpan: Hashable, Sendable {
@@ -58,6 +59,8 @@ package struct DelayedBatchHeader: Hashable, Sendable {
     var sequence: Int32
     var count: Int32
     var dueRange: ClosedRange<Int64>
+    /// The records belong to the atomic commit of this producer ID and epoch, and wait for its `commitEnded`.
+    var isInCommit = false
 }
 
 package struct DelayControlRecord: Hashable, Sendable {
@@ -73,6 +76,9 @@ package struct DelayControlRecord: Hashable, Sendable {
         /// These queues have stored their copies of an exchange's unfinished release. The record must be alone in its
         /// batch, because older releases ignore the rest of a batch after an unknown record.
         case queuesServed(producerId: Int64, sequence: Int32, queues: [Uuid])
+        /// An atomic commit is decided. If it was aborted, a `cancel` precedes this record, which must be the last in
+        /// its batch.
+        case commitEnded(CommitId)
 
         fileprivate var kind: Int8 {
             switch self {
@@ -82,6 +88,7 @@ package struct DelayControlRecord: Hashable, Sendable {
             case .cancel: 4
             case .cancelAll: 5
             case .queuesServed: 6
+            case .commitEnded: 7
             }
         }
     }
@@ -110,6 +117,7 @@ package struct DelayControlRecord: Hashable, Sendable {
                 content = try .queuesServed(
                     producerId: reader.next(), sequence: reader.next(),
                     queues: (0..<reader.remaining / 16).map { _ throws(DecodeError) in try reader.readUuid("queue") })
+            case 7: content = .commitEnded(try reader.readCommitId())
             default: return nil
             }
         } catch {
@@ -131,6 +139,7 @@ package struct DelayControlRecord: Hashable, Sendable {
             }
             writer.writeInteger(delayHeader.epoch)
             for number in [delayHeader.sequence, delayHeader.count] { writer.writeInteger(number) }
+            if delayHeader.isInCommit { writer.writeInteger(Int8(1)) }
         case .release(let release):
             for number in [release.producerId, release.firstDue, release.last.due, release.last.offset] {
                 writer.writeInteger(number)
@@ -147,6 +156,7 @@ package struct DelayControlRecord: Hashable, Sendable {
             writer.writeInteger(producerId)
             writer.writeInteger(sequence)
             for queue in queues { writer.writeUuid(queue) }
+        case .commitEnded(let id): writer.write(id)
         case .releaseCompleted, .cancelAll: break
         }
         return writer.finishSlice()
@@ -175,7 +185,7 @@ extension ByteReader {
         )
         return try DelayedBatchHeader(
             metadataOffset: Offset(metadataOffset), producerId: producerId, epoch: next(), sequence: next(),
-            count: next(), dueRange: first...max(first, last))
+            count: next(), dueRange: first...max(first, last), isInCommit: remaining > 0)
     }
 
     fileprivate mutating func readRelease() throws(DecodeError) -> Release {
@@ -217,7 +227,8 @@ package enum DelayLogBatch {
         }
         let delayHeader = DelayedBatchHeader(
             metadataOffset: delayedBatch.metadataOffset, producerId: header.producerId, epoch: header.producerEpoch,
-            sequence: header.baseSequence, count: count, dueRange: first...max(first, last))
+            sequence: header.baseSequence, count: count, dueRange: first...max(first, last),
+            isInCommit: header.isTransactional)
         var builder = RecordBatchBuilder(baseOffset: offset, capacity: bytes.count + 128 + 4 * Int(count))
         builder.append(
             timestamp: Timestamp(milliseconds: first), key: nil,

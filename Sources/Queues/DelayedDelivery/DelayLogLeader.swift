@@ -17,6 +17,7 @@ import MetadataService
 import Partitions
 import Records
 import Synchronization
+import Transactions
 
 final class DelayLogLeader {
     /// No more batches are accepted once this many bytes are queued for the next write.
@@ -46,7 +47,8 @@ final class DelayLogLeader {
     private var intake: [(batch: DelayedBatch, completion: (DelayReply) -> Void)] = []
     /// Callbacks waiting for fully committed state. They get false if it is dropped first.
     private var pendingQueries: [(Bool) -> Void] = []
-    /// Pending cancellations. `records` builds the control records, and `completion` reports whether they committed.
+    /// Pending cancellations and outcomes of atomic commits. `records` builds the control records, and `completion`
+    /// reports whether they are stored.
     var cancellations: [(records: () -> [DelayControlRecord], completion: (Bool) -> Void)] = []
     lazy var releases = ReleaseScheduler(self)
 
@@ -225,6 +227,7 @@ final class DelayLogLeader {
             state = loaded.state
             isLoaded = true
             state.retireProducerIds()
+            watchLoadedCommits()
             releases.send(state.targets.filter { $1.release != nil }.keys.sorted())
             retry()
         }
@@ -264,6 +267,9 @@ final class DelayLogLeader {
         for (delayedBatch, _) in delayedBatches {
             releases.chooseClock(for: delayedBatch)
             if let batch = state.add(delayedBatch, isDueSoon: isDueSoon) { batches.append(batch) }
+            let header = delayedBatch.records.header
+            guard header.isTransactional else { continue }
+            watch(CommitId(producerId: header.producerId, epoch: header.producerEpoch), of: delayedBatch.target)
         }
         append(batches) { [self] isCommitted in
             for (_, completion) in delayedBatches { completion(isCommitted ? .done : .unknown) }

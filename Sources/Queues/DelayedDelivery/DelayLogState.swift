@@ -13,6 +13,7 @@
 package import Basics
 package import DataPath
 package import Records
+package import Transactions
 
 /// The state of one target's delayed records.
 package struct TargetState: Sendable {
@@ -33,6 +34,8 @@ package struct TargetState: Sendable {
     /// The metadata offset that a broker must reach before it may conclude that the target was deleted.
     var metadataOffset = Offset.zero
     var cancelled = Cancellations()
+    /// The offsets of the records whose atomic commits are not decided. Releases stop at the first of them.
+    var undecided: [CommitId: [Range<Int64>]] = [:]
     /// The earliest-due pending records. The window's horizon is at least `lastReleasedKey`.
     package var window = DueWindow(horizon: .first, capacity: 1)
     /// Records that arrived beyond the horizon during a search. Nil if none is running.
@@ -44,9 +47,9 @@ struct Cancellations: Sendable {
     var below: Int64 = 0
     var offsets: Set<Int64> = []
 
-    func contains(_ entry: DueEntry) -> Bool {
-        entry.key.offset < below || (!offsets.isEmpty && offsets.contains(entry.key.offset))
-    }
+    func contains(_ entry: DueEntry) -> Bool { contains(offset: entry.key.offset) }
+
+    func contains(offset: Int64) -> Bool { offset < below || (!offsets.isEmpty && offsets.contains(offset)) }
 }
 
 /// A sparse index entry: consecutive delayed batches and the range of their due times.
@@ -172,7 +175,7 @@ package struct DelayLogState: Sendable {
         var release = Release(producerId: target.producerId, sequence: target.sequence, firstDue: first.key.due)
         var capacity = maxBytes
         while let next = target.window.first, next.key.due <= now.milliseconds, release.count < maxCount,
-            release.count == 0 || Int(next.size) <= capacity
+            release.count == 0 || Int(next.size) <= capacity, target.undecidedCommit(at: next.key.offset) == nil
         {
             release.add(next)
             capacity -= Int(next.size)
@@ -188,6 +191,14 @@ package struct DelayLogState: Sendable {
     package func pendingOffsets(_ entries: [DueEntry], of id: DelayTarget) -> [Int64] {
         guard let target = targets[id] else { return [] }
         return entries.filter { $0.key > target.lastReleasedKey && !target.cancelled.contains($0) }.map(\.key.offset)
+    }
+
+    /// The control records that store the outcome of an atomic commit.
+    package func recordsEnding(_ commit: CommitId, of id: DelayTarget, isCommitted: Bool) -> [DelayControlRecord] {
+        let ending = DelayControlRecord(id, content: .commitEnded(commit))
+        guard !isCommitted, let target = targets[id], let ranges = target.undecided[commit] else { return [ending] }
+        let offsets = ranges.joined().filter { !target.cancelled.contains(offset: $0) }
+        return [DelayControlRecord(id, content: .cancel(offsets)), ending]
     }
 
     // MARK: Searches
@@ -228,12 +239,23 @@ package struct DelayLogState: Sendable {
 }
 
 extension TargetState {
+    fileprivate func undecidedCommit(at offset: Int64) -> CommitId? {
+        undecided.first { $0.value.contains { $0.contains(offset) } }?.key
+    }
+
     fileprivate mutating func apply(_ content: DelayControlRecord.Content, at offset: Offset) {
         switch content {
         case .delayHeader(let delayHeader):
             pendingCount = pendingCount + Int(delayHeader.count)
             metadataOffset = max(metadataOffset, delayHeader.metadataOffset)
+            guard delayHeader.isInCommit else { break }
+            let first = offset.rawValue + 1
+            let commit = CommitId(producerId: delayHeader.producerId, epoch: delayHeader.epoch)
+            undecided[commit, default: []].append(first..<first + Int64(max(0, delayHeader.count)))
+        case .commitEnded(let commit): undecided[commit] = nil
         case .release(let next):
+            // An older release does not wait for the decision, and released records must not be canceled.
+            for commit in next.spans.compactMap({ undecidedCommit(at: $0.offset) }) { undecided[commit] = nil }
             release = next
             lastReleasedKey = next.last
             producerId = next.producerId

@@ -1,12 +1,13 @@
 // Inter-broker requests about delayed records, which wait in a delay log (an internal partition) until they are due at
 // their target partition or AMQP exchange. `PeerRpc` carries the requests.
 //
-//     kind (1) | target (20) | metadata offset (8) | time (8) | record batch, or byte count (8)
+//     kind (1) | target (20) | metadata offset (8) | time (8) | record batch, byte count (8), or `Ending` (31)
 
 import Basics
 package import Bytes
 import DataPath
 import Records
+import Transactions
 
 package enum DelayReply: Int8, Sendable {
     case done = 0
@@ -29,6 +30,15 @@ package struct DelayRequest: Sendable {
         /// Asks whether the delay log named by `target` could store `byteCount` bytes now. `.refused` means that its disk
         /// is full. Needs `ClusterFeature.commitChecks`.
         case checkSpace = 4
+        /// Stores `ending` in the delay log named by `target`. Needs `ClusterFeature.atomicCommits`.
+        case endCommit = 5
+    }
+
+    /// The outcome of an atomic commit that has scheduled messages for `target`.
+    struct Ending {
+        let commit: CommitId
+        let target: DelayTarget
+        let isCommitted: Bool
     }
 
     var kind: Kind
@@ -38,6 +48,7 @@ package struct DelayRequest: Sendable {
     var sentAt = Timestamp.none
     var records: RecordBatch?
     var byteCount = 0
+    var ending: Ending?
 
     init(_ kind: Kind, target: DelayTarget, records: RecordBatch? = nil) {
         self.kind = kind
@@ -65,6 +76,11 @@ package struct DelayRequest: Sendable {
         case .checkSpace:
             guard let count: Int64 = try? reader.next(), count >= 0 else { return nil }
             byteCount = Int(count)
+        case .endCommit:
+            guard let commit = try? reader.readCommitId(), let target = try? reader.readTarget(),
+                let outcome: Int8 = try? reader.next()
+            else { return nil }
+            ending = Ending(commit: commit, target: target, isCommitted: outcome == 1)
         case .store, .release:
             guard let records, records.header.compressionId == 0, records.hasValidChecksum else { return nil }
         }
@@ -77,6 +93,11 @@ package struct DelayRequest: Sendable {
         writer.writeInteger(metadataOffset.rawValue)
         writer.writeInteger(sentAt.milliseconds)
         if kind == .checkSpace { writer.writeInteger(Int64(byteCount)) }
+        if let ending {
+            writer.write(ending.commit)
+            writer.write(ending.target)
+            writer.writeInteger(Int8(ending.isCommitted ? 1 : 0))
+        }
         writer.write(records?.bytes ?? .empty)
         return writer.finishSlice()
     }

@@ -9,6 +9,7 @@
 package import Basics
 import ClusterImage
 import Configuration
+package import CoordinatorRuntime
 package import DataPath
 package import Environment
 import KafkaConnection
@@ -19,6 +20,7 @@ import Partitions
 import Peers
 package import Records
 import ReplicaManagement
+package import Transactions
 
 /// The due messages of an AMQP exchange. Each attempt to route them has the same producer ID and sequence number.
 package struct ExchangeRelease {
@@ -49,6 +51,7 @@ package final class LoopDelays {
     private static let storeBackoff = Backoff(from: .milliseconds(2), to: .milliseconds(250), growthPercent: 50)
 
     let context: LoopContext
+    package let transactions: TransactionCoordinators
     private let loops: PerLoop<LoopDelays>
     package private(set) lazy var producerIds = ProducerIdManager(context.node, on: context.loop)
     package private(set) lazy var steps = DelayStepQueue(on: context.loop)
@@ -61,7 +64,8 @@ package final class LoopDelays {
     private var refusals: [DueDay: String] = [:]
     private(set) var isClosed = false
 
-    package init(_ context: LoopContext, among loops: PerLoop<LoopDelays>) {
+    package init(_ context: LoopContext, transactions: TransactionCoordinators, among loops: PerLoop<LoopDelays>) {
+        self.transactions = transactions
         self.context = context
         self.loops = loops
         loops.set(self, in: context.loop)
@@ -129,6 +133,16 @@ package final class LoopDelays {
             case .retry, .unknown: completion(.unavailable)
             }
         }
+    }
+
+    /// Makes one attempt to store the outcome of an atomic commit, and reports whether it is stored.
+    package func end(
+        _ commit: CommitId, isCommitted: Bool, target: DelayTarget, day: DueDay, completion: @escaping (Bool) -> Void
+    ) {
+        guard let location = location(of: target, day: day) else { return completion(false) }
+        var request = DelayRequest(.endCommit, target: location)
+        request.ending = DelayRequest.Ending(commit: commit, target: target, isCommitted: isCommitted)
+        send(request, toLeaderOf: location, within: .seconds(5)) { completion($0 == .done) }
     }
 
     /// Waits until every day has its topic, so that a refusal leaves no record behind.
@@ -267,6 +281,11 @@ package final class LoopDelays {
             guard let log = logs[location] else { return reply(.retry) }
             if let delayedBatch { return log.enqueue(delayedBatch, completion: reply) }
             if request.kind == .checkSpace { return reply(log.checkSpace(for: request.byteCount)) }
+            if let ending = request.ending {
+                return log.end(ending.commit, of: ending.target, isCommitted: ending.isCommitted) {
+                    reply($0 ? .done : .unknown)
+                }
+            }
             reply(log.isRetired ? .done : .retry)
         }
     }

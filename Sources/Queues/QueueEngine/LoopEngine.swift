@@ -61,6 +61,7 @@ package final class LoopEngine {
     private(set) lazy var leaders = QueueLeaders(self)
     package private(set) lazy var clusterQueries = ClusterQueries(self)
     private(set) lazy var delayed = DelayedMessages(self)
+    private(set) lazy var commitIds = CommitIds(self)
     package let acceptedWrites = AcceptedWrites()
     /// These two are used only on the primary loop.
     private(set) lazy var peerTransport = PeerTransport(self)

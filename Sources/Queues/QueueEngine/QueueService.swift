@@ -155,6 +155,8 @@ private final class LazyEngine: QueueFrontend {
         created?.table.queues[id].flatMap { created?.leaders.length(of: $0) }
     }
 
+    func startLeader(ofQueue id: Uuid) { engine?.leaders.start(id) }
+
     func finishCommits(_ completion: @escaping () -> Void) {
         if let created { created.acceptedWrites.whenNone(completion) } else { completion() }
     }

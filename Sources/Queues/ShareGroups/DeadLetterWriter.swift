@@ -72,7 +72,7 @@ final class DeadLetterWriter {
             groupId: partition.group.id, deliveryCount: next.deliveryCount, cause: next.cause,
             copiesRecords: settings.copiesRecords,
             removesAmqpUserIds: QueueTopic.mustRemoveUserIds(from: source, to: destination.topic.name),
-            isReadCommitted: settings.isReadCommitted,
+            isReadCommitted: partition.isReadCommitted,
             maxBytes: destination.topic.configuration.maxMessageBytes, time: context.node.wallClock)
         let start = { [self, partition] (grant: MemoryGrant) in
             if !partition.isClosed { write(batch, to: destination, grant: grant) }

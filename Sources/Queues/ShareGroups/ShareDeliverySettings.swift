@@ -10,8 +10,8 @@ import Selectors
 struct ShareDeliverySettings: Sendable {
     /// The settings for the `SharePartition` state machine, which tracks the window of in-flight records.
     var window = ShareSettings()
-    /// Whether the isolation level is read_committed.
-    var isReadCommitted = false
+    /// Whether the isolation level is read_committed; nil if the group does not set one.
+    var isReadCommitted: Bool?
     var start = ShareOffsetResetStrategy.latest
     /// Empty if the group has no dead-letter topic.
     var deadLetterTopic = ""
@@ -40,7 +40,9 @@ struct ShareDeliverySettings: Sendable {
         states.maxRecordBytes = maxStateBytes ?? states.maxRecordBytes
         window.maxUnfinished = states.maxUnfinished
         window.allowsRenewal = GroupKeys.shareRenewAcknowledgeEnable.value(in: overrides)
-        isReadCommitted = GroupKeys.shareIsolationLevel.value(in: overrides) == "read_committed"
+        if overrides[GroupKeys.shareIsolationLevel.name] != nil {
+            isReadCommitted = GroupKeys.shareIsolationLevel.value(in: overrides) == "read_committed"
+        }
         // An earlier release accepted any text, and treated unknown values as `latest`.
         start = ShareOffsetResetStrategy(GroupKeys.shareAutoOffsetReset.value(in: overrides)) ?? .latest
         // Brokers at share.version 1 do not know the archiving state.

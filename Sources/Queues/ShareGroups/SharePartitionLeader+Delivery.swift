@@ -70,7 +70,7 @@ extension SharePartitionLeader {
     private static let maxReads = 64
 
     /// The end offset of the deliverable records, under the group's isolation level.
-    var readableEnd: Offset { group.settings.isReadCommitted ? replica.lastStableOffset : replica.highWatermark }
+    var readableEnd: Offset { isReadCommitted ? replica.lastStableOffset : replica.highWatermark }
 
     /// The end offset of the records that AMQP consumers may receive.
     var cursorEnd: Int64 { max(readableEnd.rawValue, earlyDeliveryEnd) }
@@ -188,13 +188,13 @@ extension SharePartitionLeader {
     func load(from offset: Offset, budget: ShareBudget, completion: @escaping () -> Void) {
         let log = replica.log
         let limit = readableEnd
-        let settings = group.settings
+        let isReadCommitted = isReadCommitted
         context.runOnPool(for: .reads) { () -> SparseBatches.Scan? in
             // Errors are ignored here, because they recur on the event loop, which reports them.
             let batches = try? log.batches(
                 from: offset, limit: limit, maxRecords: max(1, budget.records), maxBytes: min(budget.bytes, 8 << 20),
                 access: .mayBlock)
-            if settings.isReadCommitted, let last = batches?.last {
+            if isReadCommitted, let last = batches?.last {
                 _ = try? log.abortedTransactions(in: offset..<last.header.nextOffset)
             }
             guard let batch = batches?.first, batch.isSparse else { return nil }
@@ -209,7 +209,7 @@ extension SharePartitionLeader {
     /// skipped.
     func describe(_ batches: [LoggedBatch]) throws(ShareReadError) -> [ShareLogBatch] {
         var aborted: [AbortedTransaction] = []
-        if group.settings.isReadCommitted, batches.contains(where: \.header.isTransactional), let first = batches.first,
+        if isReadCommitted, batches.contains(where: \.header.isTransactional), let first = batches.first,
             let last = batches.last
         {
             do throws(StorageError) {

@@ -127,6 +127,8 @@ final class SharePartitionLeader {
     var stateKey: SharePartitionKey {
         SharePartitionKey(groupId: group.id, topicId: key.topicId, partition: key.partition)
     }
+    /// Queues and streams contain the aborted sends of AMQP and JMS commits, so their groups default to read_committed.
+    var isReadCommitted: Bool { group.settings.isReadCommitted ?? (queue.isQueue || queue.isDeclared) }
     var isClosed: Bool { if case .closed = state { true } else { false } }
     var isActive: Bool { if case .active = state { true } else { false } }
     /// Whether the stored state is being read, for loading or for `verify`.
@@ -193,7 +195,10 @@ final class SharePartitionLeader {
         let validEnd = min(truncationEnd, checkpoint.validEnd(in: epochs, offsets: offsets).rawValue)
         updateCheckpoint {
             $0.recordEpochs(of: epochs)
+            // A delayed write from before this load must not outrank the writes that follow it.
+            $0.revision &+= 1 << 20
             $0.deliveries?.truncate(to: validEnd)
+            $0.preparedCommits = $0.preparedCommits.map { $0.truncated(to: validEnd) }
             if stored.startOffset == nil { $0.deliveries = DeliveryBounds(end: 0) }
         }
         guard let start = stored.startOffset else {
@@ -261,6 +266,7 @@ final class SharePartitionLeader {
     private func activate(_ window: SharePartition) {
         self.window = window
         applyGroupSettings()
+        withholdPreparedMessages()
         self.window.invalidateExpiries()
         state = .active
         waitingSince = nil
@@ -465,6 +471,7 @@ final class SharePartitionLeader {
         if code == .none { waitingSince = nil }
         let wasConfirmed = isLeadershipConfirmed
         let effects = window.finishWrite(isStored: code == .none, moment: moment)
+        removeFinishedCommits()
         for completion in finished { completion(result) }
         if code == .none {
             writeBackoff.reset()

@@ -239,7 +239,6 @@ extension Partition {
         if batch.hasTtl { ttlEnd.store(plan.endOffset.rawValue, ordering: .releasing) }
         guard batch.header.leavesOffsetGaps else { return }
         gapsEnd.store(plan.endOffset.rawValue, ordering: .releasing)
-        if !batch.header.isControl { removalsEnd.store(plan.endOffset.rawValue, ordering: .releasing) }
     }
 
     /// Makes the written batches visible, wakes follower fetches, and completes or parks each request.

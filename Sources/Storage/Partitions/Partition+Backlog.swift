@@ -187,9 +187,6 @@ extension Partition {
 
     /// The end of the last append by this process that left offsets without a deliverable record.
     package var offsetGapsEnd: Offset { Offset(gapsEnd.load(ordering: .acquiring)) }
-
-    /// Like `offsetGapsEnd`, but only for the gaps that delayed and duplicate records leave.
-    package var removedRecordsEnd: Offset { Offset(removalsEnd.load(ordering: .acquiring)) }
 }
 
 extension BatchHeader {

@@ -62,8 +62,6 @@ package final class Partition: Sendable {
     let ttlEnd = Atomic<Int64>(0)
     /// See `offsetGapsEnd`. Updated like `ttlEnd`.
     let gapsEnd = Atomic<Int64>(0)
-    /// See `removedRecordsEnd`. Updated like `ttlEnd`.
-    let removalsEnd = Atomic<Int64>(0)
     /// See `policyTtl`. Negative for none.
     let atomicPolicyTtl = Atomic<Int64>(-1)
     /// Whether a producer has sent a record with the header `martlet-ttl` to this process.

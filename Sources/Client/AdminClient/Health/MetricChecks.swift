@@ -18,6 +18,12 @@ private struct MetricCheck: Sendable {
     /// How to fix it. Supports the same placeholders as `text`.
     var remedy: String?
     var applies: @Sendable (Double) -> Bool = { $0 > 0 }
+    /// If set, the metric's `operation` label must have this value.
+    var operation: String?
+
+    func matches(_ sample: NodeMetric) -> Bool {
+        sample.name == metric && applies(sample.value) && (operation == nil || sample.labels["operation"] == operation)
+    }
 
     private static let certificateMetric = "martlet_certificate_remaining_days"
     private static let diskSpaceRemedy = "delete records or topics, or enlarge the disk"
@@ -102,6 +108,11 @@ private struct MetricCheck: Sendable {
             remedy: "check the broker's log for the cause",
             // A normal failover is shorter than this.
             applies: { $0 >= 10 }),
+        MetricCheck(
+            metric: "martlet_queue_stalled_seconds", severity: .warning, kind: "undecided-commit",
+            text: "has held back messages of {topic} for {time}, waiting for the outcome of an AMQP or JMS commit",
+            remedy: "if the committing broker has failed, the commit ends after broker.session.timeout.ms",
+            applies: { $0 >= 2 }, operation: "finish a commit"),
         MetricCheck(
             metric: "martlet_delayed_lateness_seconds", severity: .degraded, kind: "late-records",
             text: "has delayed records that are {time} overdue",
@@ -230,7 +241,7 @@ extension ClusterProblem {
 
     /// Returns nil if the metric indicates no problem.
     package init?(_ metric: NodeMetric) {
-        guard let check = MetricCheck.all.first(where: { $0.metric == metric.name && $0.applies(metric.value) }) else {
+        guard let check = MetricCheck.all.first(where: { $0.matches(metric) }) else {
             return nil
         }
         self.init(

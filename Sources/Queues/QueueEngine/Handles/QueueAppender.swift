@@ -164,9 +164,7 @@ final class QueueAppender {
         var items: [PendingRun] = []
         var memoryBytes = 0
         let maxCount = leadingDeadLetterCount > 0 ? leadingDeadLetterCount : .max
-        // A message takes more memory than space in a batch, also with the batch's header.
-        let topicLimit = engine.context.view.topic(handle.queue.id)?.configuration.maxMessageBytes
-        let maxBytes = min(QueueAppender.maxBatchBytes, topicLimit ?? .max)
+        let maxBytes = engine.maxBatchBytes(of: handle.queue)
         if let first = waiting.first, first.memoryBytes > maxBytes {
             waiting.removeFirst()
             for single in first.split().reversed() { waiting.prepend(single) }
@@ -259,7 +257,7 @@ final class QueueAppender {
         where isResending && !batch.isUnrecognized && index < batches.count - QueueAppender.recognizedBatchCount:
             batch.isUnrecognized = true
             cancelAttempts()
-        case .full, .failed:
+        case .full, .failed, .commitEnded:
             fail(
                 removeBatches(), reason: "the queue leader rejected the messages; check the limits of the queue's topic"
             )
@@ -332,6 +330,14 @@ final class QueueAppender {
     func handleQueueDeleted() {
         setDiskAlarm(false)
         complete(removeAll(), outcome: .stored)
+    }
+}
+
+extension LoopEngine {
+    /// The limit on the `memoryBytes` of messages that share a batch. A message takes more memory than space in a batch,
+    /// also with the batch's header.
+    func maxBatchBytes(of queue: QueueDefinition) -> Int {
+        min(QueueAppender.maxBatchBytes, context.view.topic(queue.id)?.configuration.maxMessageBytes ?? .max)
     }
 }
 

@@ -11,6 +11,8 @@ import Basics
 import Environment
 import MetadataService
 import Monitoring
+import ShareGroups
+import Transactions
 
 /// Messages on their way from a handle to a consumer's event loop.
 struct ConsumerDelivery: Sendable {
@@ -38,7 +40,7 @@ package final class QueueHandle {
     /// The estimated memory of an unacked message's entries here and in its channel.
     private static let bytesPerUnacked = 208
     /// Lets the leader apply a huge acknowledgement over several event-loop iterations.
-    private static let maxDispositionBatch = 10_000
+    static let maxDispositionBatch = 10_000
 
     private struct PendingRequest {
         let number: Int64
@@ -49,11 +51,15 @@ package final class QueueHandle {
         let deadline: Instant
         let completion: (Reply) -> Void
         var isSent = false
+
+        /// Ending a commit creates nothing, and can wait long for a dead letter.
+        var needsReattachIfExpired: Bool { if case .endCommit = request { false } else { isSent } }
     }
 
     private(set) var queue: QueueDefinition
     let engine: LoopEngine
     private lazy var appender = QueueAppender(self)
+    private var commitAppenders: [CommitAppender] = []
     /// The latest known leader.
     private var location: QueueLocation?
     /// Nil while the handle is not attached.
@@ -139,7 +145,7 @@ package final class QueueHandle {
         }
         let precedingPublishCount: Int =
             switch request {
-            case .sync, .flush, .read: 0
+            case .sync, .flush, .read, .prepare, .endCommit, .awaitVisible: 0
             default: appender.addedCount
             }
         pendingRequests.append(
@@ -185,7 +191,7 @@ package final class QueueHandle {
         let consumer = receipt.consumer
         // A leader ignores the requeue of a message that the consumer has not acquired.
         let disposition = receipt.isCopy ? .unsent : disposition
-        let end = truncationEnds.dropFirst(Int(receipt.truncationCount)).reduce(receipt.ids.upperBound, min)
+        let end = validEnd(of: receipt)
         guard !isDeleted, receipt.ids.lowerBound < end else { return }
         let ids = receipt.ids.lowerBound..<end
         orderedConsumers.countUnacked(-unacked.remove(ids, consumer: consumer), by: consumer)
@@ -202,12 +208,40 @@ package final class QueueHandle {
         markDue()
     }
 
+    /// The end of the receipt's messages that no log truncation has removed.
+    private func validEnd(of receipt: DeliveryReceipt) -> Int64 {
+        truncationEnds.dropFirst(Int(receipt.truncationCount)).reduce(receipt.ids.upperBound, min)
+    }
+
     /// Turns a consumer's unacked messages into those of a get.
     func detachDeliveries(_ ids: Range<Int64>, from consumer: Int64) {
         for id in unacked.moveToGets(ids, from: consumer) {
             orderedConsumers.countUnacked(-1, by: consumer)
             send(.detachDelivery(id: id, consumer: consumer))
         }
+    }
+
+    // MARK: Commits
+
+    /// Settles fewer than `maxDispositionBatch` messages of one consumer in one call, which the leader stores as a whole.
+    func settleTogether(_ receipts: [DeliveryReceipt], as disposition: Disposition) {
+        sendDispositions()
+        for receipt in receipts { settle(receipt, as: disposition) }
+    }
+
+    func prepare(_ source: CommitPlan.Source, in commit: CommitId, completion: @escaping (Reply) -> Void) {
+        guard (source.acknowledged + source.rejected).allSatisfy({ validEnd(of: $0) == $0.ids.upperBound }) else {
+            return completion(.responded(QueueResponse(rejection: .notHeld)))
+        }
+        let prepared = PreparedCommit(
+            commit, acknowledged: source.acknowledged.map(\.ids), rejected: source.rejected.map(\.ids))
+        sendRequest(.prepare(prepared), completion: completion)
+    }
+
+    func append(_ runs: [[Message]], in commit: CommitId, completion: @escaping (CommitRefusal?) -> Void) {
+        guard !isDeleted else { return completion(nil) }
+        commitAppenders.append(CommitAppender(runs, in: commit, handle: self, completion: completion))
+        flushWithoutLinger()
     }
 
     // MARK: To the leader
@@ -233,9 +267,15 @@ package final class QueueHandle {
         }
     }
 
+    private var isAwaitingLeader: Bool { !pendingRequests.isEmpty || appender.hasMessages || !commitAppenders.isEmpty }
+
     private var needsAttachment: Bool {
-        !consumers.isEmpty || !unacked.isEmpty || !unpersistedDispositions.isEmpty || !pendingRequests.isEmpty
-            || appender.hasMessages
+        !consumers.isEmpty || !unacked.isEmpty || !unpersistedDispositions.isEmpty || isAwaitingLeader
+    }
+
+    private func cancelAppendAttempts() {
+        appender.cancelAttempts()
+        for commitAppender in commitAppenders { commitAppender.cancelAttempt() }
     }
 
     /// Attaches if needed, then sends the pending dispositions, publishes and requests.
@@ -245,6 +285,8 @@ package final class QueueHandle {
         if attachmentEpoch == nil, !isBackingOff, needsAttachment, let location { attach(to: location) }
         sendDispositions()
         appender.flush()
+        if !commitAppenders.isEmpty { commitAppenders.removeAll(where: \.isFinished) }
+        for commitAppender in commitAppenders { commitAppender.flush() }
         for index in pendingRequests.indices where attachmentEpoch != nil && !pendingRequests[index].isSent {
             guard pendingRequests[index].precedingPublishCount <= appender.finishedCount || appender.isStalled else {
                 continue
@@ -264,7 +306,7 @@ package final class QueueHandle {
         attachmentEpoch = nil
         blocksPublishers = false
         dispositionBatch = nil
-        appender.cancelAttempts()
+        cancelAppendAttempts()
         guard needsAttachment || force else { return }
         guard engine.peers.canSend(newLocation.node) else { return detach() }
         attachmentEpoch = engine.nextSerial()
@@ -294,7 +336,7 @@ package final class QueueHandle {
     private func detach() {
         attachmentEpoch = nil
         blocksPublishers = false
-        appender.cancelAttempts()
+        cancelAppendAttempts()
         guard !isBackingOff else { return }
         isBackingOff = true
         backoff = min(max(backoff * 2, .milliseconds(2)), .milliseconds(200))
@@ -305,16 +347,17 @@ package final class QueueHandle {
     }
 
     private func scheduleTimeoutCheck() {
-        guard !isTimeoutCheckScheduled, !pendingRequests.isEmpty || appender.hasMessages else { return }
+        guard !isTimeoutCheckScheduled, isAwaitingLeader else { return }
         isTimeoutCheckScheduled = true
         engine.after(.seconds(1)) { [self] in
             let now = engine.loop.now
             let expired = pendingRequests.filter { $0.deadline <= now }
             pendingRequests.removeAll { $0.deadline <= now }
             // Reattach, so that the leader drops any consumers or deliveries created by the expired requests.
-            if expired.contains(where: \.isSent), let location { attach(to: location, force: true) }
+            if expired.contains(where: \.needsReattachIfExpired), let location { attach(to: location, force: true) }
             for request in expired { request.completion(.timedOut) }
             appender.failIfTimedOut()
+            for commitAppender in commitAppenders { commitAppender.failIfTimedOut() }
             isTimeoutCheckScheduled = false
             markDue()
         }
@@ -333,6 +376,7 @@ package final class QueueHandle {
             markDue()
         case .appended(let number, let result):
             appender.receive(result, for: number)
+            for commitAppender in commitAppenders { commitAppender.receive(result, for: number) }
             markDue()
         case .deliver(let id, let client, let run):
             if isStream || run.isCopy { consumers[id]?.start = .offset(run.ids.upperBound) }
@@ -393,6 +437,7 @@ package final class QueueHandle {
         updateReservedMemory()
         unpersistedDispositions = UnpersistedDispositions()
         appender.handleQueueDeleted()
+        for commitAppender in exchange(&commitAppenders, with: []) { commitAppender.finish(nil) }
         consumers = [:]
         orderedConsumers = OrderedConsumers()
         for request in exchange(&pendingRequests, with: []) { request.completion(.queueDeleted) }

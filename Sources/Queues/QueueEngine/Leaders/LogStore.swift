@@ -339,6 +339,17 @@ final class LogStore: QueueStore {
         cursor.take()?.close()
     }
 
+    // MARK: Atomic commits
+
+    var invisibleEnd: Int64? { log.commits.invisibleEnd?.rawValue }
+
+    var preparedCommits: [PreparedCommit] {
+        get { cursor?.preparedCommits ?? [] }
+        set { cursor?.preparedCommits = newValue }
+    }
+
+    func canStore(_ commits: [PreparedCommit]) -> Bool { cursor?.canStore(commits) ?? true }
+
     // MARK: Selectors and browsers
 
     var hasRunCapacity: Bool { cursor?.hasRunCapacity ?? true }

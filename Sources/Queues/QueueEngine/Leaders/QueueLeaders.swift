@@ -26,6 +26,8 @@ protocol QueueLeader: AnyObject {
     var hasEnded: Bool { get }
     var attachedBrokers: AttachedBrokers { get }
     var consumerCount: Int { get }
+    /// Nil for a temporary queue.
+    var logCommits: LogCommits? { get }
 
     /// Applies the queue's new definition.
     func update(_ queue: QueueDefinition)
@@ -128,6 +130,11 @@ final class QueueLeaders {
             }
             if leader(of: queue) == nil { awaitingLeadership.insert(id) } else { markDue(id) }
         }
+    }
+
+    func start(_ id: Uuid) {
+        let leader = engine.table.queues[id].flatMap(leader)
+        if leader != nil { markDue(id) }
     }
 
     /// Passes the queue's effective settings to both dispatchers: its AMQP leader and its share partition.
@@ -271,6 +278,15 @@ final class QueueLeaders {
         history.add(readings, at: time)
     }
 
+    /// The queues that wait for the outcome of an atomic commit.
+    var commitStalls: [QueueStall] {
+        leaders.compactMap { id, leader in
+            let waits = [leader.logCommits?.waitingSince, (leader as? WorkQueueDriver)?.machine.commits.waitingSince]
+            guard let since = waits.compactMap(\.self).min(), let queue = engine.table.queues[id] else { return nil }
+            return QueueStall(queue.declaration.topic, operation: .commit, for: engine.loop.now - since)
+        }
+    }
+
     var stalls: [QueueStall] {
         leaders.values.compactMap { leader in
             guard let queue = leader as? WorkQueueDriver else { return nil }
@@ -347,6 +363,11 @@ final class QueueLeaders {
                 send(
                     .response(number: number, QueueResponse(rejection: isFound ? .duplicate : nil)), of: id, to: broker)
             }
+        }
+        if case .request(let number, .awaitVisible(let commit)) = call {
+            let respond = { self.send(.response(number: number, QueueResponse()), of: id, to: broker) }
+            guard let commits = leader.logCommits else { return respond() }
+            return commits.awaitVisible(commit, completion: respond)
         }
         leader.receive(call, from: broker)
         markDue(id)

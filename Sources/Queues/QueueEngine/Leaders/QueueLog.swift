@@ -37,6 +37,7 @@ final class QueueLog {
     let replica: Partition
     let epoch: LeaderEpoch
     var queue: QueueDefinition
+    let commits: LogCommits
     private let engine: LoopEngine
     /// Ordered from least to most recently used.
     private var chunks: [Chunk] = []
@@ -63,6 +64,7 @@ final class QueueLog {
         self.replica = replica
         self.epoch = epoch
         self.engine = engine
+        commits = LogCommits(replica, engine: engine)
     }
 
     private var isStream: Bool { queue.settings.kind == .stream }
@@ -84,7 +86,10 @@ final class QueueLog {
 
     func append(_ batch: ByteSlice, completion: @escaping (QueueAppendResult) -> Void) {
         let operation = makeOperation { [self] outcome in
-            if case .stored(let base, _, _) = outcome { cacheIfNext(batch, at: base) }
+            if case .stored(let base, _, _) = outcome, let header = RecordBatch(batch)?.header {
+                // A cached batch would be delivered even if its commit is aborted.
+                if header.isTransactional { commits.add(header, storedAt: base) } else { cacheIfNext(batch, at: base) }
+            }
             completion(QueueLog.appendResult(outcome))
         }
         start(operation, batch: batch)
@@ -96,7 +101,9 @@ final class QueueLog {
         _ batch: ByteSlice, isBestEffort: Bool, onDeliverable: @escaping () -> Void,
         completion: @escaping (QueueAppendResult) -> Void
     ) {
-        guard deliversEarly else { return append(batch, completion: completion) }
+        guard deliversEarly, RecordBatch(batch)?.header.isTransactional == false else {
+            return append(batch, completion: completion)
+        }
         let isBestEffort = isBestEffort && unsyncedBatchCount < QueueLog.maxUnsyncedBatches
         let defersSync = isBestEffort && mayDeferSync()
         var pendingCompletion: ((QueueAppendResult) -> Void)? = completion
@@ -142,7 +149,8 @@ final class QueueLog {
     private func makeOperation(completion: @escaping (AppendOutcome) -> Void) -> AppendOperation {
         let operation = AppendOperation(
             engine.context, for: InternalCaller(engine.context), count: 1, acks: -1, timeoutMs: 10_000,
-            allowsZstd: false, checkTransaction: { _, _, _, finish in finish(.failure(MalformedPeerMessage())) },
+            allowsZstd: false,
+            checkTransaction: { [commits] _, header, _, finish in commits.admit(header, completion: finish) },
             finish: { completion($0.parts[0].result ?? .failed(.timedOut)) })
         operation.isFromBroker = true
         return operation
@@ -170,6 +178,8 @@ final class QueueLog {
         case .stored: .stored
         case .failed(.log(.queueIsFull)): .full(fittingIndices: [])
         case .failed(.log(.storage(.file(let error)))) where error.kind == .noSpace: .diskFull
+        case .failed(.refused(LogCommits.Refusal.coordinatorUnavailable)): .retry
+        case .failed(.refused(LogCommits.Refusal.ended)): .commitEnded
         case .failed(.batch), .failed(.refused), .failed(.log(.outOfOrderSequence)),
             .failed(.log(.fencedProducerEpoch)):
             .failed

@@ -30,7 +30,7 @@ struct RecentMessageSearch: Sendable {
                     .first
             else { return nil }
             next = batch.header.baseOffset
-            // Brokers write neither kind of batch.
+            // Clients do not repeat the sends of a commit.
             guard !batch.header.isTransactional, !batch.header.isControl else { continue }
             var reader = try RecordReader(batch.read(), maxDecompressedBytes: RecentMessageSearch.maxBytes)
             var hasEarlierMessage = false

@@ -43,6 +43,7 @@ final class StreamLeader: QueueLeader {
     }
 
     private var queue: QueueDefinition { log.queue }
+    var logCommits: LogCommits? { log.commits }
     var hasEnded: Bool { log.hasEnded }
     var consumerCount: Int { readers.count }
 
@@ -85,6 +86,9 @@ final class StreamLeader: QueueLeader {
                 engine.leaders.markDue(queue.id)
             }
         case .request(let number, .drain(let id)): drains.append((id, broker, number))
+        case .request(let number, .checkCapacity(let demand))
+        where !log.replica.directory.hasSpace(for: demand.recordBytes):
+            send(.response(number: number, QueueResponse(rejection: .diskFull)))
         case .request(let number, _):
             send(
                 .response(
@@ -106,10 +110,7 @@ final class StreamLeader: QueueLeader {
         case .offset(let offset): completion(min(max(offset, log.start), end))
         case .last:
             engine.context.runOnPool(for: .reads) {
-                (try? partitionLog.batches(
-                    from: Offset(end - 1), limit: limit, maxRecords: 1, maxBytes: 1, access: .mayBlock))?
-                    .first?.header
-                    .baseOffset
+                try? partitionLog.startOfLastMessageBatch(below: limit)
             } completion: {
                 completion($0?.rawValue ?? (partitionLog.isLocallyAvailable(Offset(end - 1)) ? end : end - 1))
             }
@@ -235,4 +236,21 @@ final class StreamLeader: QueueLeader {
     }
 
     func close() { log.close() }
+}
+
+extension PartitionLog {
+    /// Passes over a bounded number of transaction markers and aborted batches. Blocks on disk I/O.
+    fileprivate func startOfLastMessageBatch(below limit: Offset) throws -> Offset? {
+        var end = limit
+        for _ in 0..<1000 {
+            guard
+                let batch = try batches(from: end + -1, limit: end, maxRecords: 1, maxBytes: 1, access: .mayBlock).first
+            else { return nil }
+            let start = batch.header.baseOffset
+            let aborted = try batch.header.isTransactional ? abortedTransactions(in: start..<end) : []
+            guard batch.isSkipped(by: aborted) else { return start }
+            end = start
+        }
+        return end
+    }
 }

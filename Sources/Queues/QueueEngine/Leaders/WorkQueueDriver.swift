@@ -3,7 +3,6 @@
 //
 // Owner: the queue's event loop.
 
-import MetadataService
 import Basics
 import Bytes
 import ClusterImage
@@ -11,8 +10,10 @@ import CoordinatorKit
 import DataPath
 import Environment
 import KafkaProtocol
+import MetadataService
 import ReplicaManagement
 import ShareGroups
+import Transactions
 
 final class WorkQueueDriver: QueueLeader {
     /// Debug builds and simulations check the invariants of queues with up to this many acquired messages.
@@ -62,6 +63,7 @@ final class WorkQueueDriver: QueueLeader {
     }
 
     var logStore: LogStore? { if case .log(let store) = storage { store } else { nil } }
+    var logCommits: LogCommits? { logStore?.log.commits }
     var hasEnded: Bool { logStore?.hasEnded ?? false }
     var attachedBrokers: AttachedBrokers { machine.attachedBrokers }
     var consumerCount: Int { machine.consumers.count }
@@ -157,6 +159,7 @@ final class WorkQueueDriver: QueueLeader {
             } completion: { [self] (_: [Void]) in
                 if let (event, broker) = heldResponse { engine.leaders.send(event, of: queue.id, to: broker) }
             }
+        case .queryCommit(let id): engine.send(CommitRequest(.query, id)) { self.handle(.commitStatus(id, $0)) }
         case .deleteQueue: deleteUnlessShared()
         }
     }

@@ -17,6 +17,7 @@ import DelayedDelivery
 import Environment
 import MetadataService
 import Records
+import Transactions
 
 final class DelayedMessages {
     static let headerName = "amqp-wait"
@@ -32,10 +33,17 @@ final class DelayedMessages {
         var sequence: Int32
     }
 
-    private struct Item {
+    /// A message in the form in which a delay log stores it.
+    struct Scheduled {
         let message: Message
         let due: Timestamp
         let wait: ByteSlice
+
+        var memoryBytes: Int { message.memoryBytes + wait.count }
+    }
+
+    private struct Item {
+        let scheduled: Scheduled
         let isInCommit: Bool
         let completion: (PublishOutcome) -> Void
     }
@@ -52,12 +60,13 @@ final class DelayedMessages {
 
     // MARK: Storing
 
-    func dueTime(after delay: Route.Delay) -> Timestamp {
+    private func dueTime(after delay: Route.Delay) -> Timestamp {
         // Add 1 because the clock truncates to milliseconds.
         Timestamp(milliseconds: engine.node.wallClock.milliseconds + Int64(delay.milliseconds) + 1)
     }
 
-    func add(_ message: Message, delay: Route.Delay, isInCommit: Bool, completion: @escaping (PublishOutcome) -> Void) {
+    /// Returns nil if the message's properties become too large.
+    func schedule(_ message: Message, delay: Route.Delay) -> Scheduled? {
         var properties = message.properties
         // Negate the delay, as RabbitMQ does, so that the message is not delayed again.
         properties.headers?[Exchange.delayHeader] = .long(-delay.milliseconds)
@@ -69,15 +78,48 @@ final class DelayedMessages {
             let delayedMessage = try? Message(
                 exchange: message.exchange, keys: message.keys, properties: properties, body: message.body,
                 from: message.source)
-        else { return completion(.failed) }
-        let due = dueTime(after: delay)
+        else { return nil }
+        return Scheduled(message: delayedMessage, due: dueTime(after: delay), wait: writer.finishSlice())
+    }
+
+    func add(_ message: Message, delay: Route.Delay, isInCommit: Bool, completion: @escaping (PublishOutcome) -> Void) {
+        guard let scheduled = schedule(message, delay: delay) else { return completion(.failed) }
         let id = delay.exchange.id
-        let isFirst = waiting[delay.exchange.id] == nil
-        waiting[id, default: []].append(
-            Item(
-                message: delayedMessage, due: due, wait: writer.finishSlice(), isInCommit: isInCommit,
-                completion: completion))
+        let isFirst = waiting[id] == nil
+        waiting[id, default: []].append(Item(scheduled: scheduled, isInCommit: isInCommit, completion: completion))
         if isFirst { engine.after(.zero) { self.send(id) } }
+    }
+
+    /// Stores messages that are due on one day, and are released only if `commit` succeeds.
+    func store(
+        _ messages: ArraySlice<Scheduled>, for target: DelayTarget, in commit: CommitId,
+        completion: @escaping (DelayStoreResult) -> Void
+    ) {
+        var rest = messages
+        var memoryBytes = 0
+        while memoryBytes < DelayedMessages.targetBatchBytes, let next = rest.popFirst() {
+            memoryBytes += next.memoryBytes
+        }
+        var builder = RecordBatchBuilder(capacity: memoryBytes)
+        builder.join(commit, sequence: Int32(clamping: messages.startIndex))
+        let batch = finish(builder, with: messages[..<rest.startIndex], for: target)
+        engine.delays.store([batch], within: QueueHandle.timeout) { [self, engine] result in
+            guard !engine.isClosed else { return }
+            guard result == .stored, !rest.isEmpty else { return completion(result) }
+            store(rest, for: target, in: commit, completion: completion)
+        }
+    }
+
+    private func finish(
+        _ builder: consuming RecordBatchBuilder, with messages: some Sequence<Scheduled>, for target: DelayTarget
+    ) -> DelayedBatch {
+        for scheduled in messages {
+            let header = RecordHeader(key: DelayedMessages.headerName, value: scheduled.wait)
+            Message.append([scheduled.message], to: &builder, at: scheduled.due, adding: [header])
+        }
+        return DelayedBatch(
+            builder.finishUncompressed(), for: target, metadataOffset: engine.table.endOffset,
+            sentAt: engine.node.wallClock)
     }
 
     /// Stores the next batch for exchange `id`. All messages in a batch are due on the same day.
@@ -100,10 +142,10 @@ final class DelayedMessages {
         var items: [Item] = []
         var memoryBytes = 0
         while memoryBytes < DelayedMessages.targetBatchBytes, let next = waiting[id]?.first,
-            DueDay(of: next.due) == DueDay(of: first.due)
+            DueDay(of: next.scheduled.due) == DueDay(of: first.scheduled.due)
         {
             items.append(next)
-            memoryBytes += next.message.memoryBytes + next.wait.count
+            memoryBytes += next.scheduled.memoryBytes
             waiting[id]?.removeFirst()
         }
         var builder = RecordBatchBuilder(capacity: memoryBytes)
@@ -111,14 +153,7 @@ final class DelayedMessages {
         builder.producerId = producerId
         builder.producerEpoch = 0
         builder.baseSequence = sequence
-        for item in items {
-            Message.append(
-                [item.message],
-                to: &builder, at: item.due, adding: [RecordHeader(key: DelayedMessages.headerName, value: item.wait)])
-        }
-        let delayedBatch = DelayedBatch(
-            builder.finishUncompressed(), for: DelayTarget(exchange: id), metadataOffset: engine.table.endOffset,
-            sentAt: engine.node.wallClock)
+        let delayedBatch = finish(builder, with: items.map(\.scheduled), for: DelayTarget(exchange: id))
         let timeout = items.contains(where: \.isInCommit) ? DelayedMessages.commitTimeout : QueueHandle.timeout
         engine.delays.store([delayedBatch], within: timeout) { [self, engine] in
             if !engine.isClosed { finish(items, of: id, result: $0) }

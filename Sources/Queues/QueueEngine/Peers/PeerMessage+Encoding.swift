@@ -11,6 +11,7 @@ import Basics
 package import Bytes
 import Selectors
 import ShareGroups
+import Transactions
 
 struct MalformedPeerMessage: Error {}
 
@@ -129,8 +130,21 @@ package struct PeerMessageReader {
         case 7: try .read(id: id())
         case 8: try .checkCapacity(demand())
         case 9: try .findMessage(id: bytes())
+        case 10:
+            try .prepare(
+                PreparedCommit(
+                    reader.readCommitId(), acknowledged: list { try $0.idRange() }, rejected: list { try $0.idRange() })
+            )
+        case 11: try .endCommit(reader.readCommitId(), isCommitted: number() == 1)
+        case 12: try .awaitVisible(reader.readCommitId())
         default: throw MalformedPeerMessage()
         }
+    }
+
+    private mutating func idRange() throws -> Range<Int64> {
+        let (first, last) = try (id(), id())
+        guard first <= last else { throw MalformedPeerMessage() }
+        return first..<last + 1
     }
 
     private mutating func demand() throws -> QueueDemand {
@@ -205,6 +219,7 @@ package struct PeerMessageReader {
         case 1: try .full(fittingIndices: list { try $0.count() })
         case 2: .retry
         case 3: .diskFull
+        case 5: .commitEnded
         default: .failed
         }
     }
@@ -309,6 +324,20 @@ extension ByteWriter {
         case .findMessage(let id):
             put(9)
             put(bytes: id)
+        case .prepare(let commit):
+            put(10)
+            write(commit.id)
+            for ranges in [commit.acknowledged, commit.rejected] {
+                put(counts: ranges.count)
+                for range in ranges { put(range.lowerBound, range.upperBound - 1) }
+            }
+        case .endCommit(let commit, let isCommitted):
+            put(11)
+            write(commit)
+            put(isCommitted ? 1 : 0)
+        case .awaitVisible(let commit):
+            put(12)
+            write(commit)
         }
     }
 
@@ -370,6 +399,7 @@ extension ByteWriter {
         case .retry: put(2)
         case .diskFull: put(3)
         case .failed: put(4)
+        case .commitEnded: put(5)
         }
     }
 }

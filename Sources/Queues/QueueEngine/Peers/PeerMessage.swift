@@ -10,7 +10,8 @@ import AmqpEncoding
 package import Basics
 package import Bytes
 package import Selectors
-import ShareGroups
+package import ShareGroups
+package import Transactions
 
 enum PeerMessage {
     /// To a queue leader, with the sender's attachment epoch. Calls from earlier attachments are ignored.
@@ -115,6 +116,16 @@ package enum QueueRequest: Sendable {
     /// Rejected with `.duplicate` if one of the queue's latest messages has this JMS message ID. Needs
     /// `ClusterFeature.commitChecks`.
     case findMessage(id: ByteSlice)
+
+    // The remaining requests need `ClusterFeature.atomicCommits`.
+
+    /// Stores a commit's acknowledgements as pending. Rejected with `.notHeld` if the sender has lost one of the
+    /// messages, with `.busy` if other commits must end first, and with `.full` if they are too many.
+    case prepare(PreparedCommit)
+    /// Completes when no leader will have to ask for the outcome of the prepared commit.
+    case endCommit(CommitId, isCommitted: Bool)
+    /// Completes when consumers can see the commit's messages, or after a few seconds.
+    case awaitVisible(CommitId)
 }
 
 /// The messages that a commit adds to one queue.
@@ -151,6 +162,8 @@ package struct QueueResponse: Sendable {
         case full
         case duplicate
         case diskFull
+        case notHeld
+        case busy
     }
 
     package var readyCount = 0
@@ -172,6 +185,8 @@ package enum QueueAppendResult: Sendable {
     case diskFull
     /// A permanent failure.
     case failed
+    /// The batch belongs to an atomic commit that has been aborted.
+    case commitEnded
 }
 
 /// A message from the queue leader to a `QueueHandle`.

@@ -73,6 +73,14 @@ package protocol QueueStore: AnyObject {
     func finishIteration()
     func close()
 
+    // MARK: Atomic commits
+
+    /// The end of the stored messages, if an open transaction hides some of them.
+    var invisibleEnd: Int64? { get }
+    /// See `QueueCursor.preparedCommits`.
+    var preparedCommits: [PreparedCommit] { get set }
+    func canStore(_ commits: [PreparedCommit]) -> Bool
+
     // MARK: Selectors and browsers
 
     func state(of id: Int64) -> QueueRecordState
@@ -113,6 +121,12 @@ extension QueueStore {
     package var maxAcquired: Int { .max }
     package func acquireDiscarded(max count: Int) -> (ids: [Int64], reason: DeadLetter.Reason)? { nil }
     package func finishIteration() {}
+    package var invisibleEnd: Int64? { nil }
+    package var preparedCommits: [PreparedCommit] {
+        get { [] }
+        set { precondition(newValue.isEmpty, "this store cannot prepare commits") }
+    }
+    package func canStore(_ commits: [PreparedCommit]) -> Bool { false }
     package var hasRunCapacity: Bool { true }
     package func reserveDelivery(of ref: MessageRef) -> Bool { true }
     package func recordDelivery(of refs: MessageRefs) {}

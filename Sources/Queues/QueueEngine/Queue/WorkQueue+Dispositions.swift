@@ -3,6 +3,8 @@
 
 import Basics
 import CoordinatorKit
+import ShareGroups
+import Transactions
 
 extension WorkQueue {
     /// The messages that one event-loop iteration may settle, restore, requeue or purge.
@@ -11,6 +13,9 @@ extension WorkQueue {
     enum Change {
         case call(QueueCall, AttachedBroker)
         case lost(NodeId, BrokerLoss)
+        case prepare(PreparedCommit, Reply)
+        case endCommit(CommitId, isCommitted: Bool, Reply)
+        case commitStatus(CommitId, CommitStatus?)
         /// The remaining steps of an attachment or a loss.
         case restore(ArraySlice<(ref: MessageRef, consumer: Int64?)>, AttachedBroker)
         case replay(ArraySlice<(id: Int64, Disposition)>, AttachedBroker)
@@ -23,6 +28,9 @@ extension WorkQueue {
         while count < WorkQueue.changesPerIteration, let change = changes.popFirst() {
             switch change {
             case .lost(let node, let loss): drop(node, loss: loss)
+            case .prepare(let commit, let reply): prepare(commit, reply: reply)
+            case .endCommit(let id, let isCommitted, let reply): end(id, isCommitted: isCommitted, reply: reply)
+            case .commitStatus(let id, let status): apply(status, to: id)
             case .call(.attach(let attachment), let broker): attach(broker, with: attachment)
             case .restore(let deliveries, let broker): count += restore(deliveries, of: broker)
             case .replay(let dispositions, let broker): count += replay(dispositions, of: broker)
@@ -77,7 +85,7 @@ extension WorkQueue {
             if unackedRun(containing: ref.id)?.node == broker.node {
                 unacked.remove(refs.ids)
             } else {
-                let isAcquired = store.acquire(refs)
+                let isAcquired = reclaim(ref)
                 guard isAcquired else { continue }
             }
             let run = UnackedRun(
@@ -114,7 +122,7 @@ extension WorkQueue {
         return visitedCount
     }
 
-    private func unackedRun(containing id: Int64) -> UnackedRun? {
+    func unackedRun(containing id: Int64) -> UnackedRun? {
         unacked.element(from: id).flatMap { $0.first <= id ? $0.run : nil }
     }
 
@@ -154,7 +162,7 @@ extension WorkQueue {
                     // A previous leader may have delivered the message, in which case it has been requeued.
                     releaseRequeuedAtBack()
                     let refs = MessageRefs(MessageRef(id: id, bodyBytes: 0, priority: nil))
-                    let isAcquired = store.acquire(refs)
+                    let isAcquired = reclaim(refs.first)
                     if isAcquired { settled.append(refs) }
                 }
             }
@@ -169,9 +177,7 @@ extension WorkQueue {
         case .acknowledged:
             var finished = IdList()
             for refs in settled { finished.append(refs.ids) }
-            store.finish(finished, reason: nil)
-            activeTraffic.acknowledged.add(finished.count, at: now)
-            activeTraffic.finished.add(finished.count, at: now)
+            finishAcknowledged(finished)
         case .rejected:
             let rejected = settled.flatMap(\.ids)
             if settings.deadLetterExchange != nil {
@@ -180,11 +186,17 @@ extension WorkQueue {
             discard(rejected, reason: .rejected)
         // The messages of a consumer that has gone keep their places.
         case .requeued where settings.requeuesAtBack && !hasEnded(consumer, of: broker):
-            requeuedAtBack.append(contentsOf: settled.joined().map { ($0, store.end) })
+            requeuedAtBack.append(contentsOf: withholdLocked(Array(settled.joined())).map { ($0, store.end) })
         case .requeued, .unsent: requeue(Array(settled.joined()), wereSent: disposition == .requeued)
         }
         if disposition.mustBeStored { broker.dispositionCount += ids.count }
         scheduleFlush(dispositions: ids.count)
+    }
+
+    func finishAcknowledged(_ finished: IdList) {
+        store.finish(finished, reason: nil)
+        activeTraffic.acknowledged.add(finished.count, at: now)
+        activeTraffic.finished.add(finished.count, at: now)
     }
 
     private func hasEnded(_ id: Int64?, of broker: AttachedBroker) -> Bool {
@@ -195,8 +207,8 @@ extension WorkQueue {
     /// Returns messages to their places, discarding those over the delivery limit. The delivery is counted only if
     /// `wereSent`.
     func requeue(_ refs: [MessageRef], wereSent: Bool) {
+        var refs = withholdLocked(refs)
         guard !refs.isEmpty else { return }
-        var refs = refs
         let count =
             wereSent && settings.deliveryLimit < .max
             ? refs.partition { store.deliveryCount($0.id) > settings.deliveryLimit } : refs.count

@@ -4,6 +4,7 @@
 package import Basics
 package import Bytes
 package import ShareGroups
+package import Transactions
 
 extension WorkQueue {
     package enum Event {
@@ -23,6 +24,8 @@ extension WorkQueue {
         case persisted(Flush, isStored: Bool)
         /// The worst outcome among the destinations that the dead letter was sent to.
         case deadLettered(PendingDeadLetter, PublishOutcome)
+        /// Follows `Effect.queryCommit`. The status is nil if the coordinator did not answer.
+        case commitStatus(CommitId, CommitStatus?)
         /// Follows `Effect.deleteQueue` if the queue has share consumers, or may have.
         case deletionRefused(hasConsumers: Bool)
     }
@@ -41,6 +44,7 @@ extension WorkQueue {
         /// Like `deadLetter`, for publishes that the full queue has rejected. They are not retried. If memory is short,
         /// the response to their publisher is sent only when they are done.
         case deadLetterRejected([Message], heldResponse: (QueueEvent, AttachedBroker)?)
+        case queryCommit(CommitId)
         case deleteQueue
     }
 

@@ -69,7 +69,8 @@ extension WorkQueue {
         case .checkCapacity(let demand):
             guard let backlog = backlogForAdmission(of: demand.bodyBytes) else { return false }
             if !fits(demand, after: backlog) { reply.response.rejection = .full }
-        case .findMessage: preconditionFailure("a search of the log does not involve the queue's state")
+        case .findMessage, .awaitVisible: preconditionFailure("this request does not involve the queue's state")
+        case .prepare, .endCommit: preconditionFailure("the steps of a commit belong among the changes")
         case .read where broker.defersDeadLetters && !store.admitsDeadLetter(isRetry: false):
             reply.response.rejection = .diskFull
         case .read(let id):
@@ -162,6 +163,8 @@ extension WorkQueue {
         var batches = 0
         var count = 0
         var bytes = 0
+        /// Stored batches that are in or behind an open transaction. They count until the store's end reaches theirs.
+        var invisible: [(end: Int64, count: Int, bytes: Int)] = []
         /// Each broker's last batch number. A temporary queue has no log to detect duplicates.
         var lastNumbers: [NodeId: Int64] = [:]
     }
@@ -189,6 +192,8 @@ extension WorkQueue {
             fitting.append(index)
         }
         guard rejected.isEmpty else {
+            // The commit will be aborted, so its messages must not become dead letters either.
+            if RecordBatch(batch)?.header.isTransactional == true { rejected = [] }
             reject(rejected, responding: .appended(number: number, .full(fittingIndices: fitting)), to: broker)
             return true
         }
@@ -202,14 +207,17 @@ extension WorkQueue {
     /// can take immediately bypass the limits, and `count` is negative while such capacity remains.
     private func backlogForAdmission(of byteCount: Int) -> (count: Int, bytes: Int)? {
         dispatch()
-        let threshold = settings.maxBytes - appends.bytes - byteCount
+        appends.invisible.removeAll { [end = store.end] in $0.end <= end }
+        let pendingCount = appends.invisible.reduce(appends.count) { $0 + $1.count }
+        let pendingBytes = appends.invisible.reduce(appends.bytes) { $0 + $1.bytes }
+        let threshold = settings.maxBytes - pendingBytes - byteCount
         guard !isAwaitingReservation,
             let readyBytes = settings.maxBytes < .max ? store.readyByteCount(exactAbove: threshold) : 0
         else { return nil }
         let count =
-            readyCount + appends.count - immediateCapacity
+            readyCount + pendingCount - immediateCapacity
             + (settings.retriesDeadLetters ? deadLetters.count - deadLetters.inFlightCount : 0)
-        return (count, count > 0 ? readyBytes + appends.bytes : 0)
+        return (count, count > 0 ? readyBytes + pendingBytes : 0)
     }
 
     private func fits(_ demand: QueueDemand, after backlog: (count: Int, bytes: Int)) -> Bool {
@@ -266,6 +274,9 @@ extension WorkQueue {
         appends.batches -= 1
         appends.count -= append.count
         appends.bytes -= append.bytes
+        if case .stored = result, append.count > 0, let end = store.invisibleEnd {
+            appends.invisible.append((end, append.count, append.bytes))
+        }
         if case .stored = result, !store.isDurable { appends.lastNumbers[append.broker.node] = append.number }
         emit(.send(.appended(number: append.number, result), to: append.broker))
     }

@@ -11,7 +11,8 @@
 // unacked messages are requeued.
 //
 // Invariants (see `checkInvariants`):
-// - An acquired message is in one place: unacked by one broker, requeued at the back, or being dead-lettered.
+// - An acquired message is in one place: unacked by one broker, requeued at the back, withheld for a commit, or being
+//   dead-lettered.
 // - A new leader delivers nothing until the brokers have reported their unacked messages or timed out.
 // - An ack or reject takes effect immediately, and its broker resends it to each new leader until it is stored.
 
@@ -109,6 +110,7 @@ package final class WorkQueue {
     var purge: Purge?
     var appends = AppendState()
     var flushes = FlushState()
+    var commits = CommitState()
     var deadLetters = DeadLetterState()
     var usage: UsageState
     /// The last message that had to wait at the head.
@@ -142,7 +144,7 @@ package final class WorkQueue {
 
     var now: Instant { moment.now }
     package var readyCount: Int { store.readyCount + requeuedAtBack.count }
-    package var acquiredCount: Int { unacked.count + requeuedAtBack.count + deadLetters.count }
+    package var acquiredCount: Int { unacked.count + requeuedAtBack.count + deadLetters.count + commits.withheld.count }
 
     /// How many consumers have been examined in search of one with capacity.
     package var visitedConsumerCount: Int { consumers.visitCount }
@@ -167,6 +169,7 @@ package final class WorkQueue {
             flush()
         case .persisted(let flush, let isStored): finish(flush, isStored: isStored)
         case .deadLettered(let pending, let outcome): finish(pending, outcome: outcome)
+        case .commitStatus(let id, let status): changes.append(.commitStatus(id, status))
         case .deletionRefused(let hasConsumers): postponeDeletion(hasConsumers: hasConsumers)
         }
     }
@@ -177,6 +180,11 @@ package final class WorkQueue {
         switch call {
         case .append(let number, let batch, let isRetry, let isBestEffort) where !settings.rejectsWhenFull || isRetry:
             append(batch, as: Append(broker: broker, number: number, isBestEffort: isBestEffort), isRetry: isRetry)
+        // These must not wait behind other requests, which may in turn wait for a commit.
+        case .request(let number, .prepare(let commit)):
+            changes.append(.prepare(commit, Reply(broker: broker, number: number)))
+        case .request(let number, .endCommit(let id, let isCommitted)):
+            changes.append(.endCommit(id, isCommitted: isCommitted, Reply(broker: broker, number: number)))
         case .append, .request: requests.append((call, broker))
         case .attach, .settle, .cancel, .detachDelivery, .setPrefetch: changes.append(.call(call, broker))
         }
@@ -198,10 +206,13 @@ package final class WorkQueue {
             reserveMemory(acquiredCount * WorkQueue.bytesPerUnacked)
             reserveSelectionMemory(selectionBytes)
         }
+        loadPreparedCommits()
         if hasPassed(flushes.retryTime) { flush() }
         let isPurged = continuePurge()
         let isCaughtUp = isPurged ? applyChanges() : false
         guard isCaughtUp else { return wake(at: now) }
+        processCommits()
+        guard commits.withheld.isEmpty else { return competeWithShareConsumers() }
         guard awaitedBrokers.isEmpty || hasPassed(reattachDeadline) else { return competeWithShareConsumers() }
         finishReattach()
         guard !deleteIfUnused() else { return }
@@ -260,7 +271,7 @@ package final class WorkQueue {
 
     /// Traps if the state is inconsistent. Takes time in proportion to `acquiredCount` and the consumers.
     package func checkInvariants() {
-        let waiting = (Array(deadLetters.waiting) + deadLetters.failed).map(\.id)
+        let waiting = (Array(deadLetters.waiting) + deadLetters.failed).map(\.id) + Array(commits.withheld)
         let ids = unacked.elements.flatMap(\.run.refs.ids) + requeuedAtBack.map(\.ref.id) + waiting
         precondition(Set(ids).count == ids.count, "an acquired message must be in only one place")
         precondition(!ids.contains(where: store.isReady), "an acquired message must not be ready")

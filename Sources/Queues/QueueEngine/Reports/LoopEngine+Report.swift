@@ -210,7 +210,7 @@ extension LoopEngine {
         sample.consumers = channels.reduce(0) { $0 + $1.consumers.count }
         sample.hasMemoryAlarm = shared.messageMemory.isExceeded
         sample.hasDiskAlarm = !shared.diskAlarms.isEmpty
-        sample.stalls = leaders.stalls + handles.values.compactMap(\.stall)
+        sample.stalls = leaders.stalls + leaders.commitStalls + handles.values.compactMap(\.stall)
         sample.heldUpQueues = leaders.heldUp.samples
         sample.queues = table.queues.values.compactMap(leaders.length)
         return sample

@@ -17,6 +17,12 @@ package struct Delivery: Run {
         return part
     }
 
+    /// Whether the disposition changes the stored state of a durable queue.
+    func isStored(as disposition: Disposition) -> Bool {
+        disposition.mustBeStored && !receipt.isCopy && proxy.queue.temporaryHome == nil
+            && proxy.queue.declared.kind != .stream
+    }
+
     /// Keeps the messages unacked like those of a get, so that the consumer's successor does not wait for them. Does
     /// nothing while the consumer exists.
     package mutating func detachFromCanceledConsumer() {

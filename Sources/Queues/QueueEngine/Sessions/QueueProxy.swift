@@ -71,15 +71,25 @@ package final class QueueProxy {
         engine.mailbox.send(.settle(queue, receipt, disposition), to: handleLoop)
     }
 
+    func settleTogether(_ receipts: [DeliveryReceipt], as disposition: Disposition) {
+        if let handle { return handle.settleTogether(receipts, as: disposition) }
+        engine.run(on: handleLoop) { [queue] in $0.queueHandle(of: queue).settleTogether(receipts, as: disposition) }
+    }
+
     /// Sends a request to the leader. Never calls back synchronously.
     package func sendRequest(
         _ request: QueueRequest, within timeout: Duration = QueueHandle.timeout,
         completion: @escaping (QueueHandle.Reply) -> Void
     ) {
-        engine.run(
-            on: handleLoop,
-            work: { [queue] in $0.queueHandle(of: queue).sendRequest(request, within: timeout, completion: $1) },
-            completion: completion)
+        withHandle({ $0.sendRequest(request, within: timeout, completion: $1) }, completion: completion)
+    }
+
+    /// Runs `work` on the handle's loop, and `completion` with its result on this one.
+    func withHandle<Value: Sendable>(
+        _ work: @escaping @Sendable (QueueHandle, @escaping (Value) -> Void) -> Void,
+        completion: @escaping (Value) -> Void
+    ) {
+        engine.run(on: handleLoop, work: { [queue] in work($0.queueHandle(of: queue), $1) }, completion: completion)
     }
 
     // MARK: Consumers

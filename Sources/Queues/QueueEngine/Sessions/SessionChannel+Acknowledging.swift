@@ -88,11 +88,39 @@ extension SessionChannel {
         }
     }
 
+    /// Like `settle`, for a commit whose `CommitPlan.Method` is `oneStateWrite`.
+    func settleTogether(_ added: [Settlement]) {
+        var stored: [(delivery: Delivery, disposition: Disposition)] = []
+        for settlement in added {
+            for (_, delivery) in settlement.deliveries.elements {
+                guard delivery.isStored(as: settlement.disposition) else {
+                    settle(delivery, as: settlement.disposition)
+                    continue
+                }
+                countSettled(delivery, as: settlement.disposition)
+                stored.append((delivery, settlement.disposition))
+            }
+        }
+        if let (first, disposition) = stored.first {
+            first.proxy.settleTogether(stored.map(\.delivery.receipt), as: disposition)
+        }
+        deliverParked()
+    }
+
+    /// Calls back once all settlements so far have been passed to their queues. May call back synchronously.
+    func whenSettled(_ completion: @escaping () -> Void) {
+        if settlements.isEmpty { completion() } else { onSettled.append(completion) }
+    }
+
     private func settle(_ delivery: Delivery, as disposition: Disposition) {
-        if disposition == .acknowledged { engine.count(.acknowledged, count: delivery.count) }
-        if delivery.receipt.consumer != nil { consumerUnackedCount -= delivery.count }
+        countSettled(delivery, as: disposition)
         let isUncounted = disposition == .requeued && client.options.requeuesAsUndelivered
         delivery.proxy.settle(delivery.receipt, as: isUncounted ? .unsent : disposition)
+    }
+
+    private func countSettled(_ delivery: Delivery, as disposition: Disposition) {
+        if disposition == .acknowledged { engine.count(.acknowledged, count: delivery.count) }
+        if delivery.receipt.consumer != nil { consumerUnackedCount -= delivery.count }
         markUnflushed(delivery.proxy)
     }
 

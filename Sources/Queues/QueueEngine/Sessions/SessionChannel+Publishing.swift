@@ -133,7 +133,7 @@ extension SessionChannel {
                 // Clients of RabbitMQ recognize this text.
                 switch failure {
                 case nil: respond(to: ticket)
-                case .rolledBack(let reason):
+                case .rolledBack(let reason), .lostInput(let reason):
                     throw QueueError(
                         .commitFailed, explanation: "partial tx completion avoided, nothing was stored: \(reason)"
                     )

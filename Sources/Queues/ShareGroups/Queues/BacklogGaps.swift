@@ -42,7 +42,7 @@ final class BacklogGaps {
         self.isExact = isExact
         self.partition = partition
         budget = partition.context.node.memory
-        isReadCommitted = partition.group.settings.isReadCommitted
+        isReadCommitted = partition.isReadCommitted
         let log = partition.replica.log
         let recordedEnd = min(Offset(partition.checkpoint.gapsEnd ?? partition.inheritedGapsEnd), log.endOffset)
         inheritedEnd = isExact ? log.endOffset : max(recordedEnd, log.reclaimedEndEstimate)

@@ -26,6 +26,8 @@ package protocol QueueFrontend: AnyObject {
     func sample(ofQueue id: Uuid) -> AmqpSample.Queue?
     /// Adds a point to the history of the queues that this loop leads.
     func recordHistory(at time: Timestamp)
+    /// Starts the leader of a queue that has prepared commits, even if no client uses it.
+    func startLeader(ofQueue id: Uuid)
     /// The node is stopping, and accepts no more commits. `completion` runs when those in progress have ended.
     func finishCommits(_ completion: @escaping () -> Void)
     /// The node is about to hand over its leaderships. `completion` runs when the state that the next leaders need is
@@ -173,15 +175,8 @@ package final class QueueCursor {
         partition.gaps?.recheck(below: last + 1)
     }
 
-    /// Sorts and merges nonempty ranges.
     private static func ranges(_ offsets: [Range<Int64>]) -> [ClosedRange<Int64>] {
-        offsets.sorted { $0.lowerBound < $1.lowerBound }.reduce(into: []) { ranges, next in
-            if let last = ranges.last, next.lowerBound <= last.upperBound + 1 {
-                ranges[ranges.count - 1] = last.lowerBound...max(last.upperBound, next.upperBound - 1)
-            } else {
-                ranges.append(ClosedRange(next))
-            }
-        }
+        offsets.merged().map { ClosedRange($0) }
     }
 
     /// Discards waiting records without dead letters; see `SharePartition.purge`.
@@ -223,6 +218,17 @@ package final class QueueCursor {
     package var deliveryBounds: DeliveryBounds? {
         get { partition.checkpoint.deliveries }
         set { partition.updateCheckpoint { $0.deliveries = newValue } }
+    }
+
+    /// The next write stores them. After a load, their unfinished records are acquired.
+    package var preparedCommits: [PreparedCommit] {
+        get { partition.checkpoint.preparedCommits }
+        set { partition.updateCheckpoint { $0.preparedCommits = newValue } }
+    }
+
+    package func canStore(_ commits: [PreparedCommit]) -> Bool {
+        let limit = min(ShareCheckpoint.maxPreparedBytes, (partition.group.localGroups.maxStateBytes ?? .max) / 4)
+        return commits.reduce(0) { $0 + $1.byteCount } <= limit
     }
 
     /// Writes the changes so far.

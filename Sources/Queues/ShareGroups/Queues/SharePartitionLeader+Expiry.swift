@@ -73,7 +73,7 @@ extension SharePartitionLeader {
         let partition = key.partition
         let reader = TraitReader(
             log: replica.log, range: Offset(next)..<limit, maxRecords: min(count, TraitReader.maxRecords),
-            isReadCommitted: group.settings.isReadCommitted, ttl: ttl,
+            isReadCommitted: isReadCommitted, ttl: ttl,
             lifetime: amqpLifetime,
             isSelected: filter.map { filter in { @Sendable in filter.evaluate($0, partition: partition) == .selected } }
         )

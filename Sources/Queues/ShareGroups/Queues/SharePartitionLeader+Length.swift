@@ -40,7 +40,7 @@ extension SharePartitionLeader {
     /// reads the whole backlog.
     func updatedGaps(isExact: Bool = false) -> BacklogGaps? {
         guard isActive, retention != nil else { return nil }
-        if gaps?.isReadCommitted != group.settings.isReadCommitted || (isExact && gaps?.isExact == false) {
+        if gaps?.isReadCommitted != isReadCommitted || (isExact && gaps?.isExact == false) {
             gaps = BacklogGaps(self, isExact: isExact)
         }
         gaps?.update()
@@ -56,7 +56,7 @@ extension SharePartitionLeader {
     /// Keeps `ShareCheckpoint.gapsEnd` ahead of the gaps, far enough that few of them cause a write.
     func recordGapsEnd() {
         if checkpoint.gapsEnd == nil { updateCheckpoint { [end = inheritedGapsEnd] in $0.gapsEnd = end } }
-        let end = replica.removedRecordsEnd.rawValue
+        let end = replica.offsetGapsEnd.rawValue
         guard let recorded = checkpoint.gapsEnd, recorded < end else { return }
         updateCheckpoint { $0.gapsEnd = end + 10_000 }
         window.requestWrite()

@@ -11,8 +11,10 @@ import KafkaProtocol
 package import Log
 
 package struct ShareCheckpoint: Equatable, Sendable {
-    /// The size limit of an encoded checkpoint. 256 priority levels take less than 3 KiB.
-    static let maxBytes = 4096
+    /// The size limit of an encoded checkpoint without its `preparedCommits`. 256 priority levels take less than 3 KiB.
+    static let maxBasicBytes = 4096
+    static let maxPreparedBytes = 256 << 10
+    static let maxBytes = maxBasicBytes + maxPreparedBytes
     private static let maxEpochs = 4
 
     /// Incremented on each change, so that the coordinator can recognize a delayed or duplicate write.
@@ -21,9 +23,11 @@ package struct ShareCheckpoint: Equatable, Sendable {
     /// The offsets below which messages may have been delivered to AMQP consumers. Nil if a leader without checkpoints
     /// may have delivered messages.
     package var deliveries: DeliveryBounds?
-    /// Delayed and duplicate records have left no gap at or above this offset. It spares a new leader of a queue from
-    /// searching the backlog for them (`BacklogGaps`). Nil if the last leader did not record it.
+    /// Every offset from this one on has a message. That spares a new leader of a queue from searching the whole
+    /// backlog for gaps (`BacklogGaps`). Nil if the last leader did not record it.
     package var gapsEnd: Int64?
+    /// A commit is listed until it is aborted, or its messages are stored as finished.
+    package var preparedCommits: [PreparedCommit] = []
 
     package init() {}
 
@@ -56,6 +60,7 @@ package struct ShareCheckpoint: Equatable, Sendable {
         }
         var checkpoint = ShareCheckpoint(previous)
         checkpoint?.epochs = []
+        checkpoint?.preparedCommits = []
         return checkpoint?.encoded ?? .empty
     }
 
@@ -67,6 +72,7 @@ package struct ShareCheckpoint: Equatable, Sendable {
         guard let data = try? ShareCheckpointData(from: &reader, version: 0) else { return nil }
         revision = data.revision
         gapsEnd = data.gapsEnd < 0 ? nil : data.gapsEnd
+        preparedCommits = data.preparedCommits.compactMap { PreparedCommit($0) }
         epochs = data.epochs.map {
             LeaderEpochs.Entry(epoch: LeaderEpoch($0.epoch), start: Offset(max(0, $0.startOffset)))
         }
@@ -81,6 +87,7 @@ package struct ShareCheckpoint: Equatable, Sendable {
         var data = ShareCheckpointData()
         data.revision = revision
         data.gapsEnd = gapsEnd ?? -1
+        data.preparedCommits = preparedCommits.map(\.stored)
         data.epochs = epochs.map { entry in
             ShareCheckpointData.EpochStart {
                 $0.epoch = entry.epoch.rawValue

@@ -119,6 +119,7 @@ package struct ShareStateCoordinator: CoordinatorCore {
     private mutating func emitParts(
         of packed: PackedRanges, after current: StoredShareState, key: SharePartitionKey, result: inout ShareStateResult
     ) {
+        let settings = settings.reserving(checkpointBytes: current.checkpoint.count)
         for (index, page) in packed.pages(maxBytes: settings.maxPartBytes).enumerated() {
             result.records.append(.snapshotPart(key, current.snapshotPart(index), ranges: page))
             result.endPart()
@@ -130,6 +131,7 @@ package struct ShareStateCoordinator: CoordinatorCore {
     /// Whether the state of `key` is in Kafka's format, and `updates` would make it too large for that.
     mutating func outgrowsRecord(_ key: SharePartitionKey, with updates: [ShareUpdateValue]) -> Bool {
         let count = updates.reduce(0) { $0 + $1.stateBatches.count }
+        let settings = settings.reserving(checkpointBytes: updates.first?.checkpoint.count ?? 0)
         // Each changed range can split an existing one.
         guard count > 0, (states[key]?.maxBatchCount ?? 0) + 2 * count > settings.maxBatches else { return false }
         // Tighten the bound, so that the following writes pass the cheap test again.

@@ -18,8 +18,15 @@ package struct ShareStateSettings: Hashable, Sendable {
 
     package init() {}
 
+    /// The settings for a record whose checkpoint has this size.
+    func reserving(checkpointBytes: Int) -> ShareStateSettings {
+        var reduced = self
+        reduced.maxRecordBytes -= min(max(0, checkpointBytes - ShareCheckpoint.maxBasicBytes), maxRecordBytes / 2)
+        return reduced
+    }
+
     /// The space for ranges in a record, after the checkpoint and 1 KiB for the other fields.
-    var maxRangeBytes: Int { maxRecordBytes - ShareCheckpoint.maxBytes - 1024 }
+    var maxRangeBytes: Int { maxRecordBytes - ShareCheckpoint.maxBasicBytes - 1024 }
 
     /// The size limit of the ranges in a snapshot part, which is encoded in one event-loop iteration.
     var maxPartBytes: Int { min(maxRangeBytes, 256 << 10) }

@@ -148,6 +148,7 @@ package struct StoredShareState: Equatable, Sendable {
         packed: PackedRanges?, value: ShareSnapshotValue
     ) {
         let state = state
+        let settings = settings.reserving(checkpointBytes: checkpoint.count)
         var value = ShareSnapshotValue {
             $0.snapshotEpoch = snapshotEpoch &+ 1
             $0.stateEpoch = stateEpoch
@@ -202,7 +203,8 @@ package struct StoredShareState: Equatable, Sendable {
         }
         update.isPacked = true
         update.packedCompleteCount = mergedCompleteCount(with: change) ?? -1
-        return PackedRanges(batches).pages(maxBytes: settings.maxRangeBytes).map {
+        let maxBytes = settings.reserving(checkpointBytes: update.checkpoint.count).maxRangeBytes
+        return PackedRanges(batches).pages(maxBytes: maxBytes).map {
             update.packedRanges = $0.encoded
             return update
         }

@@ -70,6 +70,23 @@ extension SharePartition {
         return true
     }
 
+    /// Acquires those of the records that are available.
+    mutating func acquireAvailable(in offsets: Range<Int64>) {
+        extend(through: offsets.upperBound - 1)
+        while let run = runs.first(.available, from: offsets.lowerBound), run.first < offsets.upperBound {
+            let part = offsets.clamped(to: run.first..<run.last + 1)
+            let isAcquired = acquireForCursor(part.lowerBound, count: part.count)
+            precondition(isAcquired, "an available run must be acquirable")
+        }
+    }
+
+    /// Whether no later leader can deliver any of the records.
+    func isStoredAsFinished(_ offsets: Range<Int64>) -> Bool {
+        [RunSummary.Kinds.acquired, .available, .changed, .inWrite].allSatisfy {
+            runs.first($0, from: offsets.lowerBound)?.first ?? endOffset >= offsets.upperBound
+        }
+    }
+
     /// Requeues acquired records after the retry delay. If `wereSent` is false, the delivery does not count.
     package mutating func release(held ranges: [ClosedRange<Int64>], wereSent: Bool, moment: Moment) {
         let settings = settings

@@ -1,0 +1,53 @@
+// Runs the transactions of atomic AMQP and JMS commits. They are ordinary transactions in the log, but their broker
+// chooses the producer ID and epoch, and their participants may ask for the outcome.
+//
+// Only a producer's latest commit is remembered, and earlier ones are reported as aborted. A broker therefore reuses the
+// producer of a successful commit only after every participant has stored the outcome.
+
+import Basics
+package import CoordinatorKit
+
+extension TransactionCoordinator {
+    package mutating func handle(_ request: CommitRequest, token: ReplyToken<CommitStatus>, moment: Moment)
+        -> TransactionResult
+    {
+        let id = request.id.transactionalId
+        let known =
+            transactions[id]
+            ?? Transaction(producerId: request.id.producerId, epoch: -1, timeoutMs: 0, at: moment.wallClock)
+        let (status, next) = known.applying(request, at: moment.wallClock)
+        guard let next else { return .responding(token, reply: status) }
+        guard status != .open || fits(id, transaction: next) else { return .responding(token, reply: .tooLarge) }
+        var result = TransactionResult()
+        result.respond(token, reply: status)
+        emit(id, transaction: next, result: &result, moment: moment)
+        return result
+    }
+}
+
+extension Transaction {
+    /// `next` is nil if the state stays the same.
+    fileprivate func applying(_ request: CommitRequest, at time: Timestamp) -> (CommitStatus, next: Transaction?) {
+        guard epoch <= request.id.epoch else {
+            let isCommitted = epoch - 1 == request.id.epoch && (state == .prepareCommit || state == .completeCommit)
+            return (isCommitted ? .committed : .aborted, nil)
+        }
+        let isOpen = epoch == request.id.epoch && state == .ongoing
+        guard isOpen || state.hasNoTransaction else { return (.busy, nil) }
+        switch request.step {
+        case .begin:
+            var next = adding(Set(request.topics.map { TopicPartition($0, 0) }), clientVersion: 2, time: time)
+            next.epoch = request.id.epoch
+            next.startMs = time.milliseconds
+            next.timeoutMs = request.timeoutMs
+            return (.open, next)
+        case _ where !isOpen:
+            // The record keeps a delayed `begin` out. A deposed coordinator, which may have missed the whole commit,
+            // cannot write it and so does not answer.
+            return (.aborted, Transaction(producerId: producerId, epoch: request.id.epoch + 1, timeoutMs: 0, at: time))
+        case .query: return (.open, nil)
+        case .commit: return (.committed, prepared(isCommitted: true, clientVersion: 2, newProducerId: nil, time: time))
+        case .abort: return (.aborted, prepared(isCommitted: false, clientVersion: 2, newProducerId: nil, time: time))
+        }
+    }
+}

@@ -1,0 +1,77 @@
+// Checks that a commit's queues and delay logs are available and have space, before anything is written. It reserves
+// nothing. The checks spare a transaction that would hold up other queues only to be aborted. They are the only
+// protection for temporary queues, and for a `stepwise` commit.
+//
+// Owner: the connection's event loop.
+
+import Basics
+import ClusterImage
+import Configuration
+import DataPath
+import DelayedDelivery
+import MetadataService
+import ReplicaManagement
+
+struct CommitChecks {
+    let plan: CommitPlan
+    let engine: LoopEngine
+
+    /// `isRetry` means that an earlier attempt was refused. May call back synchronously.
+    func run(isRetry: Bool, completion: @escaping (CommitRefusal?) -> Void) {
+        let targets = plan.targets
+        if let queue = targets.lazy.map(\.queue).first(where: isUnavailable) {
+            return completion(
+                .transient(reason: "\(queue.title) has no leader, or fewer in-sync replicas than min.insync.replicas"))
+        }
+        // A single message with a single queue is stored or rejected as a whole.
+        let isIndivisible = plan.copyCount == 1 && plan.scheduled.isEmpty && plan.sources.isEmpty
+        guard !isIndivisible, engine.node.blockedFeatures[.commitChecks] == nil else { return completion(nil) }
+        // A single queue without disk space holds up no other.
+        let checksDisks = isRetry || targets.count + plan.scheduled.count > 1
+        let asked = targets.filter {
+            $0.queue.settings.mayRejectPublishes || checksDisks && $0.queue.temporaryHome == nil
+        }
+        // Delay logs come first, because creating one takes long enough for a queue to fill up.
+        gather(plan.delayLogs, operation: checkSpace) { refusals in
+            if let refusal = refusals.worst { return completion(refusal) }
+            gather(asked, operation: checkCapacity) { completion($0.worst) }
+        }
+    }
+
+    private func isUnavailable(_ queue: QueueDefinition) -> Bool {
+        guard let topic = engine.context.view.topic(queue.id), let partition = topic.image.partitions[0] else {
+            return false
+        }
+        return partition.leader == .none
+            || partition.inSync.count < min(topic.configuration.minInSyncReplicas, partition.replicas.count)
+    }
+
+    private func checkSpace(of log: CommitPlan.DelayLog, completion: @escaping (CommitRefusal?) -> Void) {
+        let byteCount = plan.scheduled[log, default: []].reduce(0) { $0 + $1.message.recordBytes }
+        engine.delays.checkSpace(for: byteCount, target: log.target, day: log.day) {
+            guard !engine.isClosed else { return }
+            switch $0 {
+            case .available: completion(nil)
+            case .diskFull: completion(.diskFull)
+            case .refused(let reason): completion(.final(reason: reason))
+            case .unavailable: completion(.transient(reason: log.unavailableReason))
+            }
+        }
+    }
+
+    private func checkCapacity(of target: CommitPlan.Target, completion: @escaping (CommitRefusal?) -> Void) {
+        engine.proxy(of: target.queue).sendRequest(.checkCapacity(target.demand)) { reply in
+            switch reply {
+            case .responded(let response) where response.rejection == .diskFull: completion(.diskFull)
+            case .responded(let response) where response.rejection != nil:
+                completion(.final(reason: "\(target.queue.title) is full"))
+            case .responded, .queueDeleted: completion(nil)
+            case .timedOut: completion(.timedOut(waitingFor: target.queue))
+            }
+        }
+    }
+}
+
+extension QueueSettings {
+    var mayRejectPublishes: Bool { rejectsWhenFull || topic.rejectsOnOverflow && topic.hasLimit }
+}

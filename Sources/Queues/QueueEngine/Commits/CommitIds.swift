@@ -1,0 +1,72 @@
+// An event loop's supply of IDs for atomic commits. A commit has its producer ID to itself, and hands it on with a higher
+// epoch. No other loop or process ever uses that producer ID, so the outcome of a failed broker's last commit stays known.
+//
+// Owner: the engine's event loop.
+
+import Basics
+import ClusterImage
+import CoordinatorRuntime
+import DataPath
+import DelayedDelivery
+import Environment
+import MetadataService
+import Peers
+import ReplicaManagement
+import Transactions
+
+final class CommitIds {
+    /// Lets the coordinator complete the previous commit.
+    private static let reuseDelay = Duration.milliseconds(10)
+    private static let maxSkippedProducerIds = 200
+
+    private unowned let engine: LoopEngine
+    private var free: Deque<(id: CommitId, since: Instant)> = []
+    private var isCreatingTopic = false
+
+    init(_ engine: LoopEngine) { self.engine = engine }
+
+    /// Reports nil while the transaction log does not exist, or the controller allocates no producer IDs.
+    func take(completion: @escaping (CommitId?) -> Void) {
+        if let oldest = free.first, engine.loop.now - oldest.since >= CommitIds.reuseDelay {
+            free.removeFirst()
+            return completion(oldest.id)
+        }
+        guard let topic = engine.context.view.topic(CoordinatorTopic.transactions.name) else {
+            createTopic()
+            return completion(nil)
+        }
+        // Commits with the same coordinator share its writes, and a local one needs no network.
+        let local = topic.replicas.keys.filter { topic.image.partitions[$0]?.leader == engine.nodeId }.sorted()
+        let preferred = local.first { Int($0) % engine.loopCount == engine.loopIndex } ?? local.first
+        allocate(
+            in: preferred, skipLimit: preferred == nil ? 0 : CommitIds.maxSkippedProducerIds, completion: completion)
+    }
+
+    /// Call only if `id` was aborted, or all its participants have stored the outcome.
+    func reuse(after id: CommitId) { if let next = id.next { free.append((next, engine.loop.now)) } }
+
+    private func allocate(in partition: Int32?, skipLimit: Int, completion: @escaping (CommitId?) -> Void) {
+        engine.producerIds.next { [self, engine] producerId in
+            guard !engine.isClosed else { return }
+            guard let id = producerId.map({ CommitId(producerId: $0, epoch: 0) }) else { return completion(nil) }
+            let actual = CoordinatorTopic.transactions.partition(of: id.transactionalId, in: engine.context.view)
+            guard actual != partition, skipLimit > 0 else { return completion(id) }
+            allocate(in: partition, skipLimit: skipLimit - 1, completion: completion)
+        }
+    }
+
+    private func createTopic() {
+        guard !isCreatingTopic else { return }
+        isCreatingTopic = true
+        CoordinatorTopic.commitTransactions.createIfMissing(engine.context) { [self, engine] in
+            engine.after(.seconds(1)) { self.isCreatingTopic = false }
+        }
+    }
+}
+
+extension LoopEngine {
+    /// See `TransactionCoordinators.send`. Does not call back after the node has stopped.
+    func send(_ request: CommitRequest, completion: @escaping (CommitStatus?) -> Void) {
+        delays.transactions.send(request) { [self] in if !isClosed { completion($0) } }
+    }
+}

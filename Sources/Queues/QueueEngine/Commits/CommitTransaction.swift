@@ -1,0 +1,178 @@
+// One attempt to store a commit through the transaction coordinator, in two phases:
+//
+//     begin, prepare the sources, store the scheduled messages → append to the targets → decide → end
+//
+// Targets learn the outcome from transaction markers. Sources and delay logs learn it from this broker, or else ask the
+// coordinator. The appends come last, because an open transaction hides a queue's later messages too. If this broker
+// fails, the coordinator aborts the transaction after one broker session timeout.
+//
+// Owner: the connection's event loop.
+
+import Basics
+import DataPath
+import DelayedDelivery
+import Environment
+import Transactions
+
+final class CommitTransaction {
+    private typealias Step = (@escaping (CommitRefusal?) -> Void) -> Void
+
+    static let noCoordinator = CommitRefusal.transient(
+        reason: "the transaction coordinator is unavailable: check the topic __transaction_state")
+    static let timedOut = CommitRefusal.transient(reason: "the commit's transaction has timed out")
+    private static let retryDelay = Duration.milliseconds(50)
+
+    private let id: CommitId
+    private let plan: CommitPlan
+    private let engine: LoopEngine
+    private var renewal: TimerToken?
+
+    init(_ id: CommitId, plan: CommitPlan, engine: LoopEngine) {
+        self.id = id
+        self.plan = plan
+        self.engine = engine
+    }
+
+    // MARK: Before the decision
+
+    /// Stores everything as pending. Without a refusal, `decide` must follow.
+    func prepare(completion: @escaping (CommitRefusal?) -> Void) {
+        let finish = { [self] (refusal: CommitRefusal?) in
+            renewal.take().map(engine.loop.cancel)
+            if let refusal { abort(after: refusal, completion: completion) } else { completion(nil) }
+        }
+        var steps: [Step] = [begin]
+        steps += plan.sources.map { source in { self.prepare(source, completion: $0) } }
+        steps += plan.delayLogs.map { log in { self.storeScheduled(in: log, completion: $0) } }
+        gather(steps) { step, done in
+            step(done)
+        } completion: { [self] (refusals: [CommitRefusal?]) in
+            if let refusal = refusals.worst { return finish(refusal) }
+            gather(plan.durableTargets, operation: append) { finish($0.worst) }
+        }
+    }
+
+    private var beginRequest: CommitRequest {
+        CommitRequest(
+            .begin, id, timeoutMs: Int32(clamping: engine.writer.sessionTimeout.wholeMilliseconds),
+            topics: plan.durableTargets.map(\.queue.declaration.topic))
+    }
+
+    private func begin(completion: @escaping (CommitRefusal?) -> Void) {
+        scheduleRenewal()
+        send(beginRequest, until: engine.loop.now + engine.writer.sessionTimeout) { status in
+            switch status {
+            case .open: completion(nil)
+            case .tooLarge: completion(.final(reason: "the transaction sends to too many queues"))
+            case .committed, .aborted: completion(CommitTransaction.timedOut)
+            case .busy, nil: completion(CommitTransaction.noCoordinator)
+            }
+        }
+    }
+
+    private func scheduleRenewal() {
+        renewal = engine.after(engine.writer.sessionTimeout / 3) { [self] in
+            engine.send(beginRequest) { _ in }
+            scheduleRenewal()
+        }
+    }
+
+    private func prepare(_ source: CommitPlan.Source, completion: @escaping (CommitRefusal?) -> Void) {
+        let queue = source.queue
+        engine.proxy(of: queue).withHandle { [id] in
+            $0.prepare(source, in: id, completion: $1)
+        } completion: { (reply: QueueHandle.Reply) in
+            switch reply {
+            case .queueDeleted: completion(nil)
+            case .timedOut: completion(.timedOut(waitingFor: queue))
+            case .responded(let response):
+                switch response.rejection {
+                case nil: completion(nil)
+                case .busy: completion(.transient(reason: "\(queue.title) is waiting for other commits"))
+                case .full:
+                    completion(.final(reason: "too many scattered messages of \(queue.title) are acknowledged at once"))
+                default: completion(.lostInput(reason: "an acknowledged message has returned to \(queue.title)"))
+                }
+            }
+        }
+    }
+
+    private func storeScheduled(in log: CommitPlan.DelayLog, completion: @escaping (CommitRefusal?) -> Void) {
+        engine.delayed.store(plan.scheduled[log, default: []][...], for: log.target, in: id) { result in
+            switch result {
+            case .stored: completion(nil)
+            case .refused(let reason): completion(.final(reason: reason))
+            case .failed: completion(.transient(reason: log.unavailableReason))
+            }
+        }
+    }
+
+    private func append(to target: CommitPlan.Target, completion: @escaping (CommitRefusal?) -> Void) {
+        engine.proxy(of: target.queue).withHandle(
+            { [id] in $0.append(target.runs, in: id, completion: $1) }, completion: completion)
+    }
+
+    // MARK: The decision
+
+    /// Tries until the outcome is known. Without a refusal, the commit has succeeded, and `end` must follow.
+    func decide(completion: @escaping (CommitRefusal?) -> Void) {
+        send(CommitRequest(.commit, id), until: .distantFuture) { [self] status in
+            guard status != .committed else { return completion(nil) }
+            abort(after: CommitTransaction.timedOut, completion: completion)
+        }
+    }
+
+    /// The outcome is certain even if the coordinator cannot be reached, because only this object could commit.
+    private func abort(after refusal: CommitRefusal, completion: @escaping (CommitRefusal?) -> Void) {
+        tellParticipants(isCommitted: false) { _ in }
+        engine.send(CommitRequest(.abort, id)) { [self] status in
+            if status == .aborted { engine.commitIds.reuse(after: id) }
+            completion(refusal)
+        }
+    }
+
+    private func send(_ request: CommitRequest, until deadline: Instant, completion: @escaping (CommitStatus?) -> Void)
+    {
+        engine.send(request) { [self] status in
+            guard status == nil, engine.loop.now < deadline else { return completion(status) }
+            engine.after(CommitTransaction.retryDelay) { self.send(request, until: deadline, completion: completion) }
+        }
+    }
+
+    // MARK: After the decision
+
+    /// Calls back when consumers can see the messages, or waiting for that has timed out.
+    func end(completion: @escaping () -> Void) {
+        var remaining = 2
+        let reuseAfterBoth = { [id, engine] in
+            remaining -= 1
+            if remaining == 0 { engine.commitIds.reuse(after: id) }
+        }
+        tellParticipants(isCommitted: true) { haveAllStored in if haveAllStored { reuseAfterBoth() } }
+        gather(plan.durableTargets) { [id, engine] target, done in
+            engine.proxy(of: target.queue).sendRequest(.awaitVisible(id), completion: done)
+        } completion: { (_: [QueueHandle.Reply]) in
+            reuseAfterBoth()
+            completion()
+        }
+    }
+
+    /// Reports whether all sources and delay logs have stored the outcome.
+    private func tellParticipants(isCommitted: Bool, completion: @escaping (Bool) -> Void) {
+        var steps: [(@escaping (Bool) -> Void) -> Void] = []
+        for source in plan.sources {
+            steps.append { [id, engine] done in
+                engine.proxy(of: source.queue).sendRequest(.endCommit(id, isCommitted: isCommitted)) {
+                    if case .timedOut = $0 { done(false) } else { done(true) }
+                }
+            }
+        }
+        for log in plan.delayLogs {
+            steps.append { [id, engine] in
+                engine.delays.end(id, isCommitted: isCommitted, target: log.target, day: log.day, completion: $0)
+            }
+        }
+        gather(
+            steps, operation: { $0($1) }, completion: { (areStored: [Bool]) in completion(!areStored.contains(false)) })
+    }
+}

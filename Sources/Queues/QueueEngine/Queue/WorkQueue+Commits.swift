@@ -1,0 +1,178 @@
+// The source queue's part in atomic commits. Preparing a commit locks its unacked messages and stores their IDs. A locked
+// message is never requeued: if its broker is lost, it is withheld until the outcome is known. A new leader begins with
+// all prepared messages withheld.
+//
+// The committing broker reports the outcome. If it does not do so soon, the leader asks the transaction coordinator.
+// Nothing is delivered while a message is withheld, so that an aborted commit does not change the queue's order.
+
+import Basics
+import ShareGroups
+import Transactions
+
+extension WorkQueue {
+    private static let firstQueryDelay = Duration.seconds(1)
+    private static let queryInterval = Duration.milliseconds(250)
+
+    struct CommitState {
+        fileprivate struct Undecided {
+            let commit: PreparedCommit
+            let since: Instant
+            /// Nil while a query is in flight.
+            var queryTime: Instant?
+        }
+
+        fileprivate struct LockedRun: Run {
+            let count: Int
+
+            func slice(_ positions: Range<Int>) -> LockedRun { LockedRun(count: positions.count) }
+        }
+
+        /// Oldest first.
+        fileprivate var undecided: [Undecided] = []
+        fileprivate var locked = RunMap<Int64, LockedRun>()
+        /// Acquired messages that no broker holds.
+        fileprivate(set) var withheld: Set<Int64> = []
+        /// The withheld messages of aborted commits. Requeuing one needs its size and priority from the log.
+        fileprivate var returning: Deque<Int64> = []
+        /// Responses that wait until the store has dropped their commit.
+        fileprivate var endings: [(commit: CommitId, reply: Reply)] = []
+        fileprivate var isLoaded = false
+
+        var waitingSince: Instant? { undecided.first?.since }
+    }
+
+    /// Takes over the prepared commits of earlier leaders. Call before any change is applied to the open store.
+    func loadPreparedCommits() {
+        guard !commits.isLoaded else { return }
+        commits.isLoaded = true
+        for commit in store.preparedCommits {
+            lock(commit, queryTime: now)
+            commits.withheld.formUnion(commit.offsets.joined().lazy.filter { self.store.state(of: $0) == .acquired })
+        }
+    }
+
+    // MARK: Preparing
+
+    func prepare(_ commit: PreparedCommit, reply: Reply) {
+        var reply = reply
+        if !commits.undecided.contains(where: { $0.commit.id == commit.id }) {
+            reply.response.rejection = rejection(of: commit, from: reply.broker.node)
+            guard reply.response.rejection == nil else { return send(reply) }
+            lock(commit, queryTime: now + WorkQueue.firstQueryDelay)
+            store.preparedCommits.append(commit)
+        }
+        flushes.replies.append(reply)
+        flush()
+    }
+
+    private func rejection(of commit: PreparedCommit, from node: NodeId) -> QueueResponse.Rejection? {
+        guard store.canStore([commit]) else { return .full }
+        for ids in commit.offsets {
+            guard isUnacked(ids, by: node) else { return .notHeld }
+            guard commits.locked.element(from: ids.lowerBound)?.first ?? .max >= ids.upperBound else { return .busy }
+        }
+        return store.canStore(store.preparedCommits + [commit]) ? nil : .busy
+    }
+
+    private func isUnacked(_ ids: Range<Int64>, by node: NodeId) -> Bool {
+        var next = ids.lowerBound
+        while next < ids.upperBound, let run = unackedRun(containing: next), run.node == node {
+            next = run.refs.ids.upperBound
+        }
+        return next >= ids.upperBound
+    }
+
+    private func lock(_ commit: PreparedCommit, queryTime: Instant) {
+        commits.undecided.append(CommitState.Undecided(commit: commit, since: now, queryTime: queryTime))
+        for ids in commit.offsets { commits.locked.insert(CommitState.LockedRun(count: ids.count), at: ids.lowerBound) }
+    }
+
+    // MARK: Locked messages
+
+    /// Withholds the locked ones among messages that have left their broker, and returns the others.
+    func withholdLocked(_ refs: [MessageRef]) -> [MessageRef] {
+        guard !commits.locked.isEmpty else { return refs }
+        for ref in refs where commits.locked.contains(ref.id) { commits.withheld.insert(ref.id) }
+        return refs.filter { !commits.withheld.contains($0.id) }
+    }
+
+    /// Acquires a ready or withheld message that a broker has reported. Returns false if it is neither.
+    func reclaim(_ ref: MessageRef) -> Bool {
+        commits.withheld.remove(ref.id) != nil || store.acquire(MessageRefs(ref))
+    }
+
+    // MARK: Outcomes
+
+    func end(_ id: CommitId, isCommitted: Bool, reply: Reply) {
+        apply(isCommitted ? .committed : .aborted, to: id)
+        commits.endings.append((id, reply))
+    }
+
+    /// `status` is nil if the coordinator did not answer.
+    func apply(_ status: CommitStatus?, to id: CommitId) {
+        guard let index = commits.undecided.firstIndex(where: { $0.commit.id == id }) else { return }
+        guard status == .committed || status == .aborted else {
+            return commits.undecided[index].queryTime = now + WorkQueue.queryInterval
+        }
+        let commit = commits.undecided.remove(at: index).commit
+        for ids in commit.offsets { commits.locked.remove(ids) }
+        if status == .committed {
+            finishAcknowledged(takeUnsettled(in: commit.acknowledged))
+            discard(Array(takeUnsettled(in: commit.rejected).ids), reason: .rejected)
+        } else {
+            store.preparedCommits.removeAll { $0.id == id }
+            commits.returning.append(contentsOf: withheldIds(in: commit.offsets))
+        }
+        scheduleFlush()
+    }
+
+    private func withheldIds(in ranges: [Range<Int64>]) -> [Int64] {
+        commits.withheld.isEmpty ? [] : ranges.joined().filter(commits.withheld.contains)
+    }
+
+    /// Returns the messages that were still unacked or withheld. They stay acquired.
+    private func takeUnsettled(in ranges: [Range<Int64>]) -> IdList {
+        var taken = IdList(withheldIds(in: ranges))
+        commits.withheld.subtract(taken.ids)
+        for ids in ranges {
+            while let run = unacked.element(from: ids.lowerBound)?.run, run.refs.ids.overlaps(ids) {
+                let part = run.refs.ids.clamped(to: ids)
+                unacked.remove(part)
+                taken.append(part)
+            }
+        }
+        return taken
+    }
+
+    func processCommits() {
+        for index in commits.undecided.indices {
+            guard let time = commits.undecided[index].queryTime, hasPassed(time) else { continue }
+            commits.undecided[index].queryTime = nil
+            emit(.queryCommit(commits.undecided[index].commit.id))
+        }
+        if !commits.returning.isEmpty { requeueReturning() }
+        guard !commits.endings.isEmpty else { return }
+        let stored = Set(store.preparedCommits.map(\.id))
+        for ending in exchange(&commits.endings, with: []) {
+            if stored.contains(ending.commit) { commits.endings.append(ending) } else { send(ending.reply) }
+        }
+    }
+
+    private func requeueReturning() {
+        for _ in 0..<WorkQueue.messagesPerIteration {
+            guard let id = commits.returning.first else { return }
+            let lookup = store.acquiredMessage(id)
+            if case .pending = lookup { return }
+            commits.returning.removeFirst()
+            // A broker may have reported the message meanwhile.
+            guard commits.withheld.contains(id) else { continue }
+            commits.withheld.remove(id)
+            if case .found(let entry) = lookup {
+                requeue([entry.ref], wereSent: true)
+            } else {
+                store.finish(IdList([id]), reason: nil)
+            }
+        }
+        wake(at: now)
+    }
+}
