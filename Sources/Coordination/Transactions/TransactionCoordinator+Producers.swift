@@ -28,7 +28,8 @@ extension TransactionCoordinator {
     ) {
         func reject(_ code: ErrorCode) { result.respond(token, reply: .decided(.rejected(code))) }
         let id = request.transactionalId ?? ""
-        guard Self.isValidClientId(id) else { return reject(.invalidRequest) }
+        guard !id.isEmpty else { return reject(.invalidRequest) }
+        guard Self.isValidClientId(id) else { return reject(.transactionalIdAuthorizationFailed) }
         guard request.transactionTimeoutMs > 0, request.transactionTimeoutMs <= settings.maxTimeoutMs else {
             return reject(.invalidTransactionTimeout)
         }

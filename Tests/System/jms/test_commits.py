@@ -197,11 +197,27 @@ def test_a_commit_waits_for_the_disks_of_all_its_queues(make_jms, make_worker, s
     assert [count(channel, name) for name in names] == [0] * 4
 
 
-def test_a_commit_whose_scheduled_send_is_refused_stores_nothing(jms):
-    channel = prepare(jms)
+def limit_open_files(jms):
     resource.prlimit(jms.process.pid, resource.RLIMIT_NOFILE, (128, 128))
     # The controller learns of the new limit with the next heartbeat.
     until(lambda: martlet(jms, "topic", "create", "many", "--partitions", "100", "--dry-run", check=False).returncode)
+
+
+def test_a_commit_says_why_its_transaction_log_cannot_be_created(jms):
+    channel = prepare(jms)
+    limit_open_files(jms)
+    client = logged_in(jms.jms_port)
+    client.begin().send("output", "first")
+    client.send("input", "second")
+    with pytest.raises(Refused, match="TransactionRolledBackException.*__transaction_state.*open file limit"):
+        client.commit()
+    assert drain(channel, "output") == []
+
+
+def test_a_commit_whose_scheduled_send_is_refused_stores_nothing(make_jms):
+    jms = make_jms("transaction.state.log.num.partitions=1", "share.coordinator.state.topic.num.partitions=1")
+    channel = prepare(jms)
+    limit_open_files(jms)
     client = logged_in(jms.jms_port)
     for day in range(3, 200):
         client.begin().send("output", str(day))

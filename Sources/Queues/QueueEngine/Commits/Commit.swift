@@ -196,7 +196,7 @@ package final class Commit {
 
     private func runTransaction() {
         engine.commitIds.take { [self] id in
-            guard let id else { return handle(CommitTransaction.noCoordinator) }
+            guard let id else { return handle(engine.commitIds.refusal) }
             let transaction = CommitTransaction(id, plan: plan, engine: engine)
             transaction.prepare { [self] refusal in
                 if let refusal { handle(refusal) } else { decide(transaction) }

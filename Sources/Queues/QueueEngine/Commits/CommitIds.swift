@@ -9,6 +9,7 @@ import CoordinatorRuntime
 import DataPath
 import DelayedDelivery
 import Environment
+import KafkaProtocol
 import MetadataService
 import Peers
 import ReplicaManagement
@@ -22,6 +23,8 @@ final class CommitIds {
     private unowned let engine: LoopEngine
     private var free: Deque<(id: CommitId, since: Instant)> = []
     private var isCreatingTopic = false
+    /// Why `take` has reported nil.
+    private(set) var refusal = CommitTransaction.noCoordinator
 
     init(_ engine: LoopEngine) { self.engine = engine }
 
@@ -58,8 +61,15 @@ final class CommitIds {
     private func createTopic() {
         guard !isCreatingTopic else { return }
         isCreatingTopic = true
-        CoordinatorTopic.commitTransactions.createIfMissing(engine.context) { [self, engine] in
-            engine.after(.seconds(1)) { self.isCreatingTopic = false }
+        CoordinatorTopic.commitTransactions.create(engine.context) { [self, engine] refused in
+            if let refused {
+                let reason = "cannot create \(refused.name): \(refused.errorMessage ?? refused.errorCode.message)"
+                refusal = refused.errorCode == .policyViolation ? .final(reason: reason) : .transient(reason: reason)
+            }
+            engine.after(.seconds(1)) { [self] in
+                isCreatingTopic = false
+                refusal = CommitTransaction.noCoordinator
+            }
         }
     }
 }

@@ -21,9 +21,14 @@ final class FakeDurableStore: QueueStore {
     private var messages: MemoryStore
     private var batches: [(ByteSlice, Timestamp)] = []
     private(set) var finished: [Int64] = []
-    var persistedCount = 0
+    var persistedCount = 0 {
+        didSet {
+            preparedCommits.removeAll { $0.offsets.joined().allSatisfy(finished.prefix(persistedCount).contains) }
+        }
+    }
     var hasRunCapacity = true
     var formsRuns = true
+    var preparedCommits: [PreparedCommit] = []
 
     init(_ settings: QueueSettings) {
         self.settings = settings
@@ -45,7 +50,8 @@ final class FakeDurableStore: QueueStore {
         messages = FakeDurableStore.emptyStore(settings)
         for (batch, time) in batches { _ = messages.append(batch, at: time) }
         finished.removeLast(finished.count - persistedCount)
-        for case .found(let entry) in finished.map(messages.acquiredMessage) {
+        let prepared = preparedCommits.flatMap { $0.offsets.joined() }
+        for case .found(let entry) in (finished + prepared).map(messages.acquiredMessage) {
             _ = messages.acquire(MessageRefs(entry.ref))
         }
         messages.finish(IdList(finished), reason: nil)
@@ -56,6 +62,7 @@ final class FakeDurableStore: QueueStore {
         messages.finish(ids, reason: reason)
     }
 
+    func canStore(_ commits: [PreparedCommit]) -> Bool { true }
     var isDurable: Bool { true }
     var reachedLimit: QueueLimit? { nil }
     var readyCount: Int { messages.readyCount }
@@ -219,6 +226,7 @@ final class QueueHarness {
             deadLetters.append(pending)
             return ["dead-letter \(pending.id): \(pending.reason.rawValue)"]
         case .deadLetterRejected: return ["dead-letter a rejected publish"]
+        case .queryCommit: return ["query"]
         case .deleteQueue: return ["delete"]
         }
     }

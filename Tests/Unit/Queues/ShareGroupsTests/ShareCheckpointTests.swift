@@ -6,6 +6,7 @@ import CoordinatorKit
 import Log
 import ShareGroups
 import Testing
+import Transactions
 
 @Suite struct ShareCheckpointTests {
     /// `starts` maps each leader epoch to its start offset.
@@ -33,6 +34,22 @@ import Testing
         change.truncationOffset = end
         #expect(
             harness.perform { $0.write(change, key: Harness.key, topicExists: true, token: $1, moment: $2) } == .done)
+    }
+
+    @Test func `prepared commits are decoded unchanged, and damaged ones never overlap`() {
+        let commit = PreparedCommit(
+            CommitId(producerId: 7, epoch: 2), acknowledged: [9..<(1 << 60), 0..<2, 1..<3], rejected: [5..<6])
+        #expect(commit.offsets == [0..<3, 5..<6, 9..<(1 << 60)])
+        var checkpoint = ShareCheckpoint()
+        checkpoint.preparedCommits = [commit]
+        #expect(ShareCheckpoint(checkpoint.encoded) == checkpoint)
+        var random = SeededRandom(seed: 1)
+        for _ in 0..<2000 {
+            var bytes = checkpoint.encoded.array
+            for _ in 0..<2 { bytes[.random(in: bytes.indices, using: &random)] = .random(in: 0...255, using: &random) }
+            let offsets = ShareCheckpoint(ByteSlice(bytes))?.preparedCommits.first?.offsets ?? []
+            #expect(zip(offsets, offsets.dropFirst()).allSatisfy { $0.upperBound < $1.lowerBound })
+        }
     }
 
     @Test func `stored state is valid up to the offset where the leader epoch histories diverge`() {
