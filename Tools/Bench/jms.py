@@ -5,13 +5,14 @@ CONCURRENT_DISPATCH=true restores the ActiveMQ default that skips the write of a
 SCALE=0.1 shrinks the durations and the fixed rate for a smoke test.
 """
 import contextlib
+import itertools
 import json
 import os
 import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from amqp_brokers import Brokers, running
 from measuring import OTHER, ROOT, ROUNDS, TOOLS, cell, free_port, resident
@@ -21,6 +22,7 @@ CLIENTS = 10
 RATE = 1000 * SCALE
 WARM_UP_SECONDS = 10 * SCALE
 LOAD_SECONDS = 2 * SCALE
+COMMIT_LOADS = {"send": "one queue", "move": "consume, then send"}
 CLASSES = TOOLS / "jms"
 CLASS_PATH = ":".join([str(CLASSES), *(f"/usr/share/java/{name}.jar" for name in (
     "activemq-client", "activemq-broker", "activemq-kahadb-store", "activemq-openwire-legacy", "activemq-protobuf", "hawtbuf",
@@ -51,10 +53,10 @@ class LoadGenerator(Java):
     def __init__(self) -> None:
         super().__init__("JmsLoad")
 
-    def run(self, broker: Brokers, seconds: float, rate: float = 0) -> Figures:
-        """A `rate` of 0 is full speed."""
+    def run(self, broker: Brokers, seconds: float, load: float | str = 0) -> Figures:
+        """`load` is a rate, 0 for full speed, or a key of COMMIT_LOADS."""
         os.sync()
-        print(broker.port, CLIENTS, seconds, rate, file=self.process.stdin, flush=True)
+        print(broker.port, CLIENTS, seconds, load, file=self.process.stdin, flush=True)
         report: Figures = json.loads(self.read_line())
         return report
 
@@ -80,7 +82,7 @@ def running_broker(kind: str) -> Iterator[Brokers]:
             yield Brokers(port, [activemq.process.pid])
 
 
-def measure(load: LoadGenerator, broker: Brokers) -> Figures:
+def measure_sends(load: LoadGenerator, broker: Brokers) -> Figures:
     before = broker.cpu()
     full = load.run(broker, LOAD_SECONDS)
     cpu_seconds = broker.cpu() - before
@@ -94,14 +96,26 @@ def measure(load: LoadGenerator, broker: Brokers) -> Figures:
         "broker RSS, MiB": resident(broker.pids[0])[0]}
 
 
-def compare() -> None:
+def measure_commits(load: LoadGenerator, broker: Brokers) -> Figures:
+    figures: Figures = {}
+    for kind, name in COMMIT_LOADS.items():
+        before = broker.cpu()
+        report = load.run(broker, LOAD_SECONDS, kind)
+        figures |= {
+            f"{name}: commits per second": report["count"] / report["seconds"],
+            f"{name}: p50, ms": report["p50"], f"{name}: p99, ms": report["p99"],
+            f"{name}: broker CPU µs per commit": (broker.cpu() - before) * 1e6 / report["count"]}
+    return figures
+
+
+def compare(measure: Callable[[LoadGenerator, Brokers], Figures], warm_up_loads: Iterable[float | str]) -> None:
     compile_programs()
     kinds = ["ActiveMQ"] + ["other"] * bool(OTHER) + ["Martlet"]
     with contextlib.ExitStack() as stack:
         brokers = [stack.enter_context(running_broker(kind)) for kind in kinds]
         load = stack.enter_context(contextlib.closing(LoadGenerator()))
-        for broker in brokers:
-            load.run(broker, WARM_UP_SECONDS)
+        for broker, warm_up in itertools.product(brokers, warm_up_loads):
+            load.run(broker, WARM_UP_SECONDS, warm_up)
         rounds = [[measure(load, broker) for broker in brokers] for _ in range(ROUNDS)]
     print(f"\n| measurement | {' | '.join(kinds)} |\n| --- |" + " ---: |" * len(kinds))
     for name in rounds[0][0]:
@@ -109,4 +123,4 @@ def compare() -> None:
         print(f"| {name} | {' | '.join(cells)} |", flush=True)
 
 
-PARTS = {"jms": compare}
+PARTS = {"jms": lambda: compare(measure_sends, [0]), "jms-commits": lambda: compare(measure_commits, COMMIT_LOADS)}

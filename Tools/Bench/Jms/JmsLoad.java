@@ -3,6 +3,9 @@
 // Each line of standard input, "PORT CLIENTS SECONDS RATE", runs one load and prints a JSON report. CLIENTS producers and as many
 // consumers share one queue, each with its own connection. RATE is the total per second, or 0 for full speed. Messages are
 // persistent, so every send waits for the broker's response.
+//
+// "PORT CLIENTS SECONDS send" and "PORT CLIENTS SECONDS move" run transacted sessions at full speed instead. Each commit sends one
+// message. With "move", it also consumes one, from another queue.
 
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
@@ -57,8 +60,13 @@ public class JmsLoad {
         try (var input = new BufferedReader(new InputStreamReader(System.in))) {
             for (String line; (line = input.readLine()) != null;) {
                 String[] words = line.split(" ");
-                System.out.println(new JmsLoad(Integer.parseInt(words[0]))
-                    .run(Integer.parseInt(words[1]), Double.parseDouble(words[2]), Double.parseDouble(words[3])));
+                var load = new JmsLoad(Integer.parseInt(words[0]));
+                int clients = Integer.parseInt(words[1]);
+                double seconds = Double.parseDouble(words[2]);
+                System.out.println(switch (words[3]) {
+                    case "send", "move" -> load.runCommits(clients, seconds, words[3].equals("move"));
+                    default -> load.run(clients, seconds, Double.parseDouble(words[3]));
+                });
             }
         } catch (Exception error) {
             error.printStackTrace();
@@ -67,18 +75,18 @@ public class JmsLoad {
         }
     }
 
-    private Session openSession() throws JMSException {
+    private Session openSession(int mode) throws JMSException {
         Connection connection = factory.createConnection();
         connections.add(connection);
         connection.start();
-        return connection.createSession(false, Session.AUTO_ACKNOWLEDGE);
+        return connection.createSession(mode == Session.SESSION_TRANSACTED, mode);
     }
 
     private String run(int clients, double seconds, double rate) throws Exception {
         var sessions = new ArrayList<Session>();
         for (int index = 0; index < clients; index++) {
-            openSession().createConsumer(QUEUE).setMessageListener(this::receive);
-            sessions.add(openSession());
+            openSession(Session.AUTO_ACKNOWLEDGE).createConsumer(QUEUE).setMessageListener(this::receive);
+            sessions.add(openSession(Session.AUTO_ACKNOWLEDGE));
         }
         // The producers start together, once their threads are ready.
         long start = System.nanoTime() + TimeUnit.MILLISECONDS.toNanos(100);
@@ -89,10 +97,7 @@ public class JmsLoad {
             long first = start + interval * producers.size() / clients;
             producers.add(() -> produce(session, first, interval, end));
         }
-        var threads = Executors.newFixedThreadPool(clients);
-        int count = 0;
-        for (var result : threads.invokeAll(producers)) count += result.get();
-        threads.shutdown();
+        int count = sum(producers);
         if (!received.tryAcquire(count, 60, TimeUnit.SECONDS)) {
             throw new IllegalStateException("received only " + received.availablePermits() + " of " + count + " messages");
         }
@@ -102,6 +107,46 @@ public class JmsLoad {
             "{\"count\": %d, \"seconds\": %f, \"send_p50\": %f, \"send_p99\": %f, \"delivery_p50\": %f, \"delivery_p99\": %f}",
             count, elapsed, sends.milliseconds(0.5), sends.milliseconds(0.99), deliveries.milliseconds(0.5),
             deliveries.milliseconds(0.99));
+    }
+
+    private static int sum(List<Callable<Integer>> tasks) throws Exception {
+        var threads = Executors.newFixedThreadPool(tasks.size());
+        int count = 0;
+        for (var result : threads.invokeAll(tasks)) count += result.get();
+        threads.shutdown();
+        return count;
+    }
+
+    /** Moved messages circulate between two queues, so that they never run out. */
+    private String runCommits(int clients, double seconds, boolean isMoving) throws Exception {
+        var workers = new ArrayList<Callable<Integer>>();
+        for (int index = 0; index < clients; index++) {
+            Session session = openSession(Session.SESSION_TRANSACTED);
+            var input = isMoving ? session.createConsumer(new ActiveMQQueue("ring" + index % 2 + "?consumer.prefetchSize=5")) : null;
+            var output = session.createProducer(new ActiveMQQueue(isMoving ? "ring" + (index + 1) % 2 : "sent"));
+            var message = session.createBytesMessage();
+            message.writeBytes(BODY);
+            for (int count = 0; isMoving && count < 20; count++) output.send(message);
+            session.commit();
+            workers.add(() -> {
+                int count = 0;
+                for (long end = System.nanoTime() + (long) (seconds * 1e9); System.nanoTime() < end;) {
+                    if (isMoving && input.receive(10) == null) continue;
+                    long start = System.nanoTime();
+                    output.send(message);
+                    session.commit();
+                    sends.addSince(start);
+                    count++;
+                }
+                return count;
+            });
+        }
+        long start = System.nanoTime();
+        int count = sum(workers);
+        double elapsed = (System.nanoTime() - start) / 1e9;
+        for (Connection connection : connections) connection.close();
+        return String.format(Locale.ROOT, "{\"count\": %d, \"seconds\": %f, \"p50\": %f, \"p99\": %f}",
+            count, elapsed, sends.milliseconds(0.5), sends.milliseconds(0.99));
     }
 
     /** Returns the number of messages sent. Latency counts from when a send was due, so a stall also shows in the sends it delays. */
