@@ -110,6 +110,8 @@ final class PeerTransport {
             if first > peer.generation || (wasUnfenced && !peer.isUnfenced) {
                 begin(max(first, peer.generation + 1), with: peer)
             }
+            // A peer that returns from fencing keeps waiting on its dropped attachments until it learns of the reset.
+            if peer.isUnfenced, peer.mustAnnounceGeneration { engine.wake() }
         }
     }
 
