@@ -50,10 +50,11 @@ package struct Scenario: Sendable {
         Scenario("delays", standard: 2, full: 8, run: DelayScenario.run),
         Scenario("bucket", standard: 2, full: 6, run: BucketScenario.run),
         Scenario("queue-faults", standard: QueueFaults.count, full: 3 * QueueFaults.count, run: QueueFaults.run),
+        Scenario("commit-faults", standard: 4, full: CommitFaults.count, run: CommitFaults.run),
         Scenario(
             "large-queues", standard: LargeQueueScenario.faultCount, full: 2 * LargeQueueScenario.faultCount,
             run: LargeQueueScenario.run),
-        Scenario("combined", standard: 2, full: 8, run: CombinedScenario.run),
+        Scenario("combined", standard: 2, full: 6, run: CombinedScenario.run),
         Scenario("streams", standard: 5, full: 200, run: StreamsScenario.run),
         Scenario("balance", standard: 2, full: 2, run: BalanceScenario.run),
         Scenario("mirror", standard: 2, full: 20, run: MirrorScenario.run),

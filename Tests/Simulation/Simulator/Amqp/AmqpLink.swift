@@ -49,6 +49,7 @@ final class AmqpLink: TransportHandler {
     private(set) var hasEnded = false
     /// The reply code with which the broker has closed the connection or its channel.
     private(set) var closeCode: Int?
+    private(set) var closeReason = ""
     private let loop: VirtualLoop
     private var onEvent: ((AmqpLink, Event) -> Void)?
     private var transport: (any Transport)?
@@ -154,8 +155,8 @@ final class AmqpLink: TransportHandler {
         case .openOk: call(.openChannel, fields: AmqpFields().shortStrings("")) { [self] in onEvent?(self, .opened) }
         case .close, .closeChannel:
             closeCode = AmqpLink.number(fields[0..<2])
-            broker.simulator.addTrace(
-                "\(name) is closed: \(String(decoding: fields[3..<3 + Int(fields[2])], as: UTF8.self))")
+            closeReason = String(decoding: fields[3..<3 + Int(fields[2])], as: UTF8.self)
+            broker.simulator.addTrace("\(name) is closed: \(closeReason)")
             end()
         case .deliver:
             let start = 1 + Int(fields[0])

@@ -30,9 +30,7 @@ extension AmqpScenario {
     /// Triggers publishes and runs until they are in flight.
     private func startPublishes() {
         for publisher in publishers { publisher.publishSoon() }
-        var isTime = false
-        simulator.after(simulator.delay(upTo: 30_000)) { isTime = true }
-        _ = simulator.run(seconds: 1) { isTime }
+        simulator.pass(upToMicroseconds: 30_000)
     }
 
     private func restart(_ machine: Machine, after seconds: Int64, end: (Machine) -> Void) {

@@ -87,6 +87,13 @@ final class AmqpScript {
         padding: Int = 0, seconds: Int64 = 40
     ) {
         let names = (0..<count).map { "\(prefix)\($0)" }
+        publish(names, to: key, exchange: exchange, headers: headers, padding: padding, seconds: seconds)
+    }
+
+    func publish(
+        _ names: [String], to key: String, exchange: String = "", headers: AmqpFields? = nil, padding: Int = 0,
+        seconds: Int64 = 40
+    ) {
         for name in names {
             publishCount += 1
             unconfirmed[publishCount] = name

@@ -55,6 +55,23 @@ final class CombinedClients {
         }
     }
 
+    /// Consumes `queue` in transactions that send to the first target and some others, and disconnects during a few.
+    func move(from queue: String, to targets: [AmqpMover.Target]) {
+        let mover = AmqpMover(from: queue, ledger: ledger)
+        func commitLater(_ link: AmqpLink) {
+            link.after(3 * pause) { [self] in
+                commitLater(link)
+                guard mover.canCommit, !mover.received.isEmpty else { return }
+                mover.commit(to: [targets[0]] + targets.dropFirst().filter { _ in simulator.chance(50) })
+                if simulator.chance(10) { link.after(simulator.delay(upTo: 100_000), action: link.end) }
+            }
+        }
+        connect("mover", again: { self.move(from: queue, to: targets) }) { link, event in
+            mover.handle(link, event: event)
+            if case .opened = event { commitLater(link) }
+        }
+    }
+
     /// Connects to any broker. A loss of power closes no socket, so this also does the work of heartbeats.
     private func connect(
         _ name: String, again: @escaping () -> Void, onEvent: @escaping (AmqpLink, AmqpLink.Event) -> Void
@@ -62,7 +79,8 @@ final class CombinedClients {
         let broker = cluster.brokers[simulator.number(in: 0...2)]
         let process = broker.lifetime
         let link = AmqpLink(name, to: broker) { [self] link, event in
-            if case .ended = event { simulator.after(pause, action: again) } else { onEvent(link, event) }
+            onEvent(link, event)
+            if case .ended = event { simulator.after(pause, action: again) }
         }
         func watch() { link.after(QueueCluster.second) { process.isAlive ? watch() : link.end() } }
         watch()

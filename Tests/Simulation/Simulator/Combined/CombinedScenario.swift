@@ -59,7 +59,7 @@ package final class CombinedScenario {
         let queue = ["martlet.queue": "true", "martlet.queue.keep.ms": "1000"]
         let extras: [(String, [String: String])] = [
             ("orders", ["martlet.dedup.window.ms": "3600000", "martlet.queue.keep.ms": "3600000"]), ("payments", [:]),
-            ("solo", [:]),
+            ("solo", [:]), ("receipts", [:]),
             ("tiered", ["remote.storage.enable": "true", "local.retention.ms": "1"]), ("bulk0", [:]), ("bulk1", [:]),
         ]
         for (name, extra) in extras {
@@ -74,10 +74,10 @@ package final class CombinedScenario {
     }
 
     private func run() {
-        for queue in CombinedScenario.queues {
-            clients.publish(to: queue)
-            if queue != "tiered" { clients.consume(queue) }
-        }
+        for queue in CombinedScenario.queues { clients.publish(to: queue) }
+        for queue in ["orders", "solo", "receipts"] { clients.consume(queue) }
+        let syncedTargets = ["receipts"] + (isSynced ? ["orders", "tiered"] : [])
+        clients.move(from: "payments", to: syncedTargets.map { ($0, "") } + [("orders", "later")])
         for queue in ["orders", "tiered"] {
             clients.consumeAsShareGroup(queue) { [ledger] in ledger.deliver($0, isNew: false) }
         }
@@ -86,8 +86,9 @@ package final class CombinedScenario {
         clients.produceTransactions(to: "payments")
         jmsClients.start()
         simulator.pass(seconds: 5)
-        // As in Apache Kafka, transactions can hang if all replicas of an unsynced log lose power.
-        for topic in isSynced ? [] : ["__transaction_state", "queue.payments"]
+        // As in Apache Kafka, transactions can hang if all replicas of an unsynced log lose power. That includes
+        // the transactions of AMQP and JMS commits.
+        for topic in isSynced ? [] : ["__transaction_state", "queue.payments", "queue.outbox", "queue.receipts"]
         where !cluster.configure(topic, key: "durability", value: "fsync") {
             ledger.recordViolation("\(topic) cannot be configured")
         }
@@ -95,6 +96,7 @@ package final class CombinedScenario {
         var faults = Fault.allCases
         while !faults.isEmpty, ledger.violations.isEmpty {
             let fault = faults.remove(at: simulator.number(in: 0...faults.count - 1))
+            awaitCommit()
             simulator.addTrace("FAULT \(fault)")
             inject(fault)
             expectProgress(after: fault)
@@ -119,6 +121,13 @@ package final class CombinedScenario {
     }
 
     // MARK: Faults
+
+    /// Runs until an AMQP or JMS commit is likely to be in progress.
+    private func awaitCommit() {
+        let count = ledger.commitCount
+        _ = simulator.run(seconds: 2) { ledger.commitCount > count }
+        simulator.pass(upToMicroseconds: 300_000)
+    }
 
     private func inject(_ fault: Fault) {
         switch fault {

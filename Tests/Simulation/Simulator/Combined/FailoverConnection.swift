@@ -16,6 +16,8 @@ final class FailoverConnection {
         let completion: Completion
     }
 
+    static let inDoubtMessage = "the commit is in doubt after a failover"
+
     let name: String
     var onDispatch: (MessageDispatch) -> Void = { _ in }
     var onInterruption: () -> Void = {}
@@ -103,7 +105,7 @@ final class FailoverConnection {
         for body in transactionLog { send(body) }
         for request in requests {
             if case .transaction(let step) = request.command.body, step.step == TransactionInfo.commit {
-                let message = "the commit is in doubt after a failover"
+                let message = FailoverConnection.inDoubtMessage
                 complete(request.command.id, with: .init("javax.jms.TransactionRolledBackException", message: message))
             } else {
                 link?.send(request.command)

@@ -10,13 +10,15 @@ import OpenWire
 final class JmsClients {
     private static let inbox = JmsDestination(.queue, name: "inbox")
     private static let outbox = JmsDestination(.queue, name: "outbox")
+    /// Has an AMQP consumer.
+    private static let receipts = JmsDestination(.queue, name: "receipts")
     private static let deadLetters = JmsDestination(.queue, name: "ActiveMQ.DLQ")
     private static let sized = JmsDestination(.queue, name: "sized")
     private static let grouped = JmsDestination(.queue, name: "grouped")
     private static let events = JmsDestination(.topic, name: "events")
 
     /// The names under which the ledger knows the destinations.
-    static let destinations = [inbox, outbox, sized, grouped, events].map(\.name)
+    static let destinations = [inbox, outbox, receipts, sized, grouped, events].map(\.name)
 
     private let cluster: QueueCluster
     private let ledger: MessageLedger
@@ -39,7 +41,8 @@ final class JmsClients {
     func start() {
         produce(to: JmsClients.inbox)
         for _ in 0..<2 {
-            JmsMover(from: makeReceiver(JmsClients.inbox, prefetch: 2), to: JmsClients.outbox, ledger: ledger).start()
+            let receiver = makeReceiver(JmsClients.inbox, prefetch: 2)
+            JmsMover(from: receiver, to: [JmsClients.outbox, JmsClients.receipts], ledger: ledger).start()
         }
         consume(makeReceiver(JmsClients.outbox, prefetch: 0))
         consume(makeReceiver(JmsClients.deadLetters, prefetch: 10))
@@ -133,7 +136,6 @@ final class JmsClients {
         }
         // A dead letter is stored again if its original returns to the queue before it is acknowledged.
         ledger.deliver(name, isNew: message.redeliveryCount == 0 && message.destination != JmsClients.deadLetters)
-        if let original = message.correlationId { ledger.deliver(original, isNew: false) }
     }
 }
 

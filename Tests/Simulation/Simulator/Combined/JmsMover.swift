@@ -1,16 +1,17 @@
-// A transacted JMS session that moves messages to another queue, a few at a time, and rolls back some transactions.
-// It also loses its connection in the middle of some, or during their commit.
+// A transacted JMS session that moves messages to other queues, a few at a time and some with a delay. It rolls back
+// some transactions, and loses its connection in the middle of some, or during their commit.
 //
 // Like ActiveMQ's client, it continues a transaction after a failover if all of its messages are dispatched again, and
 // otherwise rolls back. It gives up on messages after a few rollbacks, and the broker then dead-letters them.
 
+import Bytes
 import OpenWire
 
 final class JmsMover {
     private static let maxRedeliveries: Int32 = 2
 
     private let receiver: JmsReceiver
-    private let target: JmsDestination
+    private let targets: [JmsDestination]
     private let ledger: MessageLedger
     private var transactionNumber: Int64 = 0
     private var sendCount: Int64 = 0
@@ -20,9 +21,9 @@ final class JmsMover {
     /// The received messages that have not been dispatched again since an interruption.
     private var awaited: Set<String> = []
 
-    init(from receiver: JmsReceiver, to target: JmsDestination, ledger: MessageLedger) {
+    init(from receiver: JmsReceiver, to targets: [JmsDestination], ledger: MessageLedger) {
         self.receiver = receiver
-        self.target = target
+        self.targets = targets
         self.ledger = ledger
         receiver.onInterruption = { [self] in awaited = Set(received.map(\.text)) }
         receiver.intercept = { [self] message in
@@ -47,7 +48,6 @@ final class JmsMover {
         }
     }
 
-    /// The copy names its original, which is consumed only when the copy is.
     private func copy(_ message: JmsMessage) {
         if received.isEmpty {
             transactionNumber += 1
@@ -55,23 +55,32 @@ final class JmsMover {
         }
         received.append(message)
         receiver.acknowledge([message], as: .delivered)
+        let target = targets[simulator.number(in: 0...targets.count - 1)]
         let name = ledger.send(from: "jms-mover", to: target.name)
         copies.append(name)
         sendCount += 1
         var copy = JmsMessage(name, to: target, from: connection, sequence: sendCount)
-        copy.correlationId = message.text
+        if simulator.chance(20) {
+            let delay: Int64 = simulator.chance(50) ? 1 : 2000
+            copy.properties = PropertyMap([.init("AMQ_SCHEDULED_DELAY", value: .long(delay))]).encoded
+        }
         copy.transaction = TransactionId(transactionNumber)
         connection.sendInTransaction(.message(copy))
     }
 
     private func commit() {
+        let commit = ledger.beginCommit(inputs: received.map(\.text), outputs: copies)
         receiver.acknowledge(received, as: .standard, in: TransactionId(transactionNumber))
         connection.endTransaction(step(TransactionInfo.commit)) { [self] exception in
-            guard exception == nil else { return redeliver() }
-            for name in copies { ledger.confirm(name) }
+            if let exception {
+                // Every error from a broker must mean that nothing was stored.
+                if exception.message != FailoverConnection.inDoubtMessage { ledger.rollBack(commit) }
+                return redeliver()
+            }
+            ledger.confirm(commit)
             finishTransaction()
         }
-        if simulator.chance(15) { connection.after(simulator.delay(upTo: 3000), action: connection.interrupt) }
+        if simulator.chance(15) { connection.after(simulator.delay(upTo: 100_000), action: connection.interrupt) }
     }
 
     private func rollBack() {

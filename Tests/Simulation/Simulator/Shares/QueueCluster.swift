@@ -128,4 +128,11 @@ extension Simulator {
     }
 
     func pass(seconds: Int64) { _ = run(seconds: seconds) { false } }
+
+    /// Runs for a random time of less than a second.
+    func pass(upToMicroseconds limit: Int) {
+        var isTime = false
+        after(delay(upTo: limit)) { isTime = true }
+        _ = run(seconds: 1) { isTime }
+    }
 }

@@ -1,0 +1,200 @@
+// Interrupts one AMQP commit that settles two messages, sends to two queues and schedules a message. The seed
+// selects the fault, the phase of the commit in which it strikes, and the brokers that lead the logs involved.
+//
+// `MessageLedger` has the rules. In addition, a rival consumer waits for the inputs on a healthy broker, and must
+// receive them if and only if the commit has no effect.
+
+import Basics
+import Broker
+import ClusterImage
+import Log
+import Partitions
+import ReplicaManagement
+
+package final class CommitFaults {
+    /// The home is the broker of the committing client.
+    private enum Fault: CaseIterable {
+        case killedHome, totalPowerLoss, stalledHome, unreachableSource, powerLoss, partition, cleanStop, leaderMove
+        case brokenConnections
+    }
+
+    private enum Phase: CaseIterable {
+        case decided, appended, requested, random
+    }
+
+    static let count = UInt64(Fault.allCases.count * Phase.allCases.count)
+    private static let transactionLog = "__transaction_state"
+    private static let targets: [AmqpMover.Target] = [("left", ""), ("right", ""), ("right", "later")]
+
+    private let cluster: QueueCluster
+    private let ledger: MessageLedger
+    private let fault: Fault
+    private let phase: Phase
+
+    private init(seed: UInt64) {
+        cluster = QueueCluster(seed: seed, amqpSettings: [:])
+        ledger = MessageLedger(cluster.simulator)
+        // The two counts are coprime, so `count` consecutive seeds cover all pairs.
+        fault = Fault.allCases[Int(seed % CommitFaults.count) % Fault.allCases.count]
+        phase = Phase.allCases[Int(seed % CommitFaults.count) % Phase.allCases.count]
+    }
+
+    private var simulator: Simulator { cluster.simulator }
+    private var usesShareGroup: Bool { simulator.seed.isMultiple(of: 5) }
+    private var rejectsInput: Bool { simulator.seed % 7 == 3 }
+    private var brokers: [Machine] { cluster.brokers }
+    private var home: Machine { brokers[0] }
+    private var anyBroker: Machine { brokers[simulator.number(in: 0...2)] }
+    private var sourceLogs: [String] {
+        ["queue.inputs"] + (cluster.image?.topicIds.keys.filter { $0.hasPrefix("__delayed-") }.sorted() ?? [])
+    }
+    private var allLogs: [String] {
+        sourceLogs + ["queue.left", "queue.right", "__share_group_state", CommitFaults.transactionLog]
+    }
+
+    package static func run(seed: UInt64) -> ProduceAndFetch.SimulationOutcome {
+        let scenario = CommitFaults(seed: seed)
+        scenario.setUp()
+        if scenario.ledger.violations.isEmpty { scenario.run() }
+        return scenario.cluster.outcome(scenario.ledger.violations)
+    }
+
+    private func expect(_ condition: Bool, rule: String) {
+        if !condition { ledger.recordViolation("\(fault) in the phase \(phase): expected that \(rule)") }
+    }
+
+    private func setUp() {
+        expect(cluster.start() && cluster.recover(), rule: "the cluster starts")
+        let script = AmqpScript(at: home)
+        let deadLetters = AmqpFields().field("x-dead-letter-exchange", value: "")
+            .field("x-dead-letter-routing-key", value: "dead")
+        script.declare("inputs", arguments: rejectsInput ? deadLetters : AmqpFields())
+        for queue in ["left", "right"] + (rejectsInput ? ["dead"] : []) { script.declare(queue) }
+        script.declareDelayedExchange("later", boundTo: "right")
+        script.disconnect()
+        let clients = CombinedClients(cluster, ledger: ledger)
+        if usesShareGroup {
+            clients.consumeAsShareGroup("left") { [ledger] in ledger.deliver($0, isNew: false) }
+        } else {
+            clients.consume("left")
+        }
+        clients.consume("right")
+        // The first commit creates the internal topics.
+        expectSuccessfulCommit()
+        for topic in allLogs {
+            // The commit must be able to succeed without the link between the first two brokers.
+            let leader = fault != .unreachableSource ? anyBroker : brokers[sourceLogs.contains(topic) ? 1 : 2]
+            if cluster.leader(of: topic) !== leader { _ = cluster.moveLeader(of: topic, to: leader) }
+        }
+    }
+
+    private func connectMover(from source: String?) -> (AmqpMover, AmqpLink) {
+        let mover = AmqpMover(from: source, ledger: ledger)
+        let link = AmqpLink("mover", to: home, onEvent: mover.handle)
+        expect(simulator.run(seconds: 30) { mover.canCommit }, rule: "the client connects")
+        return (mover, link)
+    }
+
+    private func expectSuccessfulCommit() {
+        let (mover, link) = connectMover(from: nil)
+        mover.commit(to: CommitFaults.targets)
+        _ = simulator.run(seconds: 30) { !mover.isCommitting }
+        expect(mover.canCommit, rule: "a commit succeeds on a healthy cluster")
+        link.after(0, action: link.end)
+    }
+
+    private func publishInputs() {
+        let publisher = AmqpScript(at: anyBroker)
+        publisher.publish((0..<2).map { _ in ledger.send(from: "script", to: "inputs") }, to: "inputs")
+        for name in publisher.confirmed { ledger.confirm(name) }
+        publisher.disconnect()
+    }
+
+    private func run() {
+        publishInputs()
+        let (mover, link) = connectMover(from: "inputs")
+        expect(simulator.run(seconds: 30) { mover.received.count == 2 }, rule: "the inputs arrive")
+        var rivals = [AmqpScript(at: brokers[2]).consume("inputs")]
+        let rejected = rejectsInput ? mover.received.first?.name : nil
+        // A second commit takes over the producer ID as soon as the broker allows it.
+        mover.commit(to: CommitFaults.targets, rejecting: rejected) {
+            link.after(20_000_000) { mover.commit(to: Array(CommitFaults.targets.prefix(2))) }
+        }
+        awaitPhase(of: mover)
+        simulator.addTrace("FAULT \(fault) in the phase \(phase)")
+        injectFault()
+        expect(cluster.recover(), rule: "the cluster recovers")
+        expect(simulator.run(seconds: 15) { !mover.isCommitting }, rule: "the commit ends soon afterward")
+        link.after(0, action: link.end)
+        // Its messages arrive after any that the interrupted commit has left in the same logs.
+        expectSuccessfulCommit()
+        rivals.append(AmqpScript(at: anyBroker).consume("inputs"))
+        simulator.pass(seconds: 2)
+        let taken = { rivals.flatMap(\.deliveries).map(\.body) }
+        _ = simulator.eventually { ledger.missing.allSatisfy(taken().contains) }
+        ledger.consume(taken(), by: "the rival consumer")
+        expect(ledger.missing.isEmpty, rule: "\(ledger.missing) are delivered")
+        if let rejected { expectDeadLetters(taken().isEmpty ? [rejected] : []) }
+    }
+
+    private func expectDeadLetters(_ expected: [String]) {
+        let consumer = AmqpScript(at: anyBroker).consume("dead")
+        consumer.awaitDeliveries(expected.count)
+        simulator.pass(seconds: 1)
+        // A new leader may store a dead letter again.
+        expect(Set(consumer.deliveries.map(\.body)) == Set(expected), rule: "the dead letters are \(expected)")
+    }
+
+    // MARK: Faults
+
+    private func awaitPhase(of mover: AmqpMover) {
+        func awaitAppend(to topic: String) {
+            let log = cluster.leader(of: topic)?.broker?.replicas.view.topic(topic)?.replicas[0]?.log
+            let end = log?.endOffset
+            _ = simulator.run(seconds: 10) { log?.endOffset != end || !mover.isCommitting }
+        }
+        switch phase {
+        case .requested: break
+        case .random: simulator.pass(upToMicroseconds: 400_000)
+        case .appended: awaitAppend(to: "queue.left")
+        case .decided:
+            awaitAppend(to: "queue.left")
+            awaitAppend(to: CommitFaults.transactionLog)
+            simulator.pass(upToMicroseconds: 20_000)
+        }
+    }
+
+    private func injectFault() {
+        // The rival is on the third broker.
+        let victim = brokers[simulator.number(in: 0...1)]
+        switch fault {
+        case .killedHome: restart(home) { $0.kill(power: false) }
+        case .totalPowerLoss: cluster.cutAllPower()
+        case .stalledHome: cluster.stall(home)
+        case .unreachableSource:
+            cluster.separate(home, from: [brokers[1]], for: 3 * QueueCluster.second)
+            simulator.pass(seconds: 2)
+            restart(home) { $0.kill(power: false) }
+        case .powerLoss: restart(victim) { $0.kill(power: true) }
+        case .partition:
+            cluster.separate(victim, from: cluster.machines, for: 7 * QueueCluster.second)
+            simulator.pass(seconds: 7)
+        case .cleanStop: restart(victim) { $0.stop() }
+        case .leaderMove:
+            let topic = allLogs[simulator.number(in: 0...allLogs.count - 1)]
+            _ = cluster.moveLeader(of: topic, to: cluster.leader(of: topic) === victim ? brokers[2] : victim)
+        case .brokenConnections:
+            for _ in 0..<5 {
+                cluster.internet.dropConnections(victim.lifetime)
+                simulator.pass(upToMicroseconds: 100_000)
+            }
+        }
+    }
+
+    /// The broker returns either before or after its session has expired.
+    private func restart(_ machine: Machine, end: (Machine) -> Void) {
+        end(machine)
+        simulator.pass(seconds: simulator.chance(50) ? 1 : 6)
+        machine.start()
+    }
+}
