@@ -9,7 +9,7 @@ struct DispatchedMessages {
         let brokerSequence: Int64
         /// The AMQP delivery tag.
         let tag: UInt64
-        /// The index of the queue in the consumer's plan.
+        /// The number of the consumer's source. Each source has its own delivery tags.
         let source: Int
         /// Stands for the message ID, whose text would take several times the memory.
         let identity: Int
@@ -38,41 +38,40 @@ struct DispatchedMessages {
     private static let pageSize = 256
 
     private var entries = SortedDictionary<Int64, Entry>()
-    /// The delivery tags of the poison messages, which later acknowledgements do not cover.
-    private var poisonTags: Set<UInt64> = []
-    /// By source.
-    private(set) var counts: [(all: Int, seen: Int)]
-
-    init(sourceCount: Int) { counts = Array(repeating: (0, 0), count: sourceCount) }
+    /// The poison messages, which later acknowledgements do not cover.
+    private var poison: [Int64: Entry] = [:]
+    /// For each source that has unfinished messages.
+    private(set) var counts: [Int: (all: Int, seen: Int)] = [:]
 
     mutating func add(_ message: JmsMessage, tag: UInt64, source: Int) {
         entries[message.id.brokerSequence] = Entry(
             brokerSequence: message.id.brokerSequence, tag: tag, source: source, identity: message.id.identity,
             isPersistent: message.isPersistent, priority: message.priority)
-        counts[source].all += 1
+        counts[source, default: (0, 0)].all += 1
     }
 
     mutating func markSeen(_ entry: Entry) {
         guard entries[entry.brokerSequence]?.isSeen == false else { return }
         entries[entry.brokerSequence]?.isSeen = true
-        counts[entry.source].seen += 1
+        counts[entry.source]?.seen += 1
     }
 
     /// Returns false if the entry was removed before.
     mutating func remove(_ entry: Entry) -> Bool {
-        let isPoison = poisonTags.remove(entry.tag) != nil
+        let isPoison = poison.removeValue(forKey: entry.brokerSequence) != nil
         guard let isSeen = isPoison ? true : entries.removeValue(forKey: entry.brokerSequence)?.isSeen else {
             return false
         }
-        counts[entry.source].all -= 1
-        if isSeen { counts[entry.source].seen -= 1 }
+        counts[entry.source]?.all -= 1
+        if isSeen { counts[entry.source]?.seen -= 1 }
+        if counts[entry.source]?.all == 0 { counts[entry.source] = nil }
         return true
     }
 
     /// The message stays unfinished until its dead letter is stored, but the client has forgotten it.
     mutating func markPoison(_ entry: Entry) {
         markSeen(entry)
-        if entries.removeValue(forKey: entry.brokerSequence) != nil { poisonTags.insert(entry.tag) }
+        if entries.removeValue(forKey: entry.brokerSequence) != nil { poison[entry.brokerSequence] = entry }
     }
 
     /// The messages that `ack` finishes. It names only the ends of a range and a count, so the others are inferred.
@@ -145,12 +144,12 @@ struct DispatchedMessages {
         return entries.first { $0.value.identity == identity }?.value
     }
 
-    /// The tag of the last message that the application has seen, or 0. See `RemoveInfo.lastDelivered`.
-    func lastSeenTag(lastDelivered: Int64) -> UInt64 {
+    /// By source, the tag of the last message that the application has seen. See `RemoveInfo.lastDelivered`.
+    func lastSeenTags(lastDelivered: Int64) -> [Int: UInt64] {
         let seen = entries.lazy.map(\.value).filter {
             lastDelivered == -2 || $0.isSeen || $0.brokerSequence <= lastDelivered
         }
-        return max(seen.map(\.tag).max() ?? 0, poisonTags.max() ?? 0)
+        return Dictionary((Array(seen) + poison.values).map { ($0.source, $0.tag) }, uniquingKeysWith: max)
     }
 }
 

@@ -16,8 +16,12 @@ import QueueEngine
 final class JmsConnection {
     typealias Completion = (JavaException?) -> Void
 
-    /// Each needs a channel.
+    /// A consumer needs one channel for each of its queues.
+    static let maxChannels = 60_000
     private static let maxConsumers = 60_000
+    /// Each is checked whenever a queue changes.
+    private static let maxWildcardConsumers = 1000
+    private static let maxAdvisoryConsumers = 100
     private static let lockRetryDelay = Duration.milliseconds(200)
 
     let info: ConnectionInfo
@@ -36,7 +40,8 @@ final class JmsConnection {
     /// The number of `suspend` calls that have not been resumed. A completion can suspend again.
     private var suspendCount = 0
     private var isProcessing = false
-    private var advisoryConsumer: ConsumerId?
+    /// The values identify the subscriptions in `JmsAdvisories`.
+    private var advisoryConsumers: [ConsumerId: Int64] = [:]
     /// After a failover, the previous connection holds its exclusive queues until its broker notices or is fenced.
     private let lockDeadline: Instant
     /// Responds to the command that removes the connection.
@@ -51,6 +56,7 @@ final class JmsConnection {
         lockDeadline = engine.loop.now + (info.isReconnect ? engine.writer.sessionTimeout * 2 : .zero)
     }
 
+    var isOpen: Bool { session != nil }
     var virtualHost: VirtualHost { queues.session.virtualHost }
 
     /// Whether the client may still be repeating the commands of its previous connection.
@@ -81,8 +87,8 @@ final class JmsConnection {
     func end() {
         session = nil
         backlog = []
-        if advisoryConsumer != nil { engine.jms.advisories?.unsubscribe(queues.session.id) }
-        for consumer in exchange(&consumers, with: [:]).values { consumer.stopPulling() }
+        removeAdvisoryConsumers { _ in true }
+        for consumer in exchange(&consumers, with: [:]).values { consumer.stop() }
         engine.jms.connections.remove(self)
         producers.held.close()
         transactions.discardAll()
@@ -111,7 +117,7 @@ final class JmsConnection {
     }
 
     func route(_ publish: JmsPublish) throws(QueueError) -> RoutedRun {
-        try router.route([publish.message], as: publish.publication, replyAddress: nil)
+        try router.route([publish.message(on: engine)], as: publish.publication, replyAddress: nil)
     }
 
     // MARK: Commands
@@ -195,7 +201,7 @@ final class JmsConnection {
 
     private func add(_ info: ConsumerInfo, completion: @escaping Completion) throws(JavaException) {
         // A client that fails over during this command sends it twice.
-        guard consumers[info.consumer] == nil, advisoryConsumer != info.consumer else { return completion(nil) }
+        guard consumers[info.consumer] == nil, advisoryConsumers[info.consumer] == nil else { return completion(nil) }
         guard info.consumer.connection == self.info.connection.name else {
             throw .illegalState("the consumer belongs to another connection")
         }
@@ -204,9 +210,16 @@ final class JmsConnection {
         }
         guard try !info.destination.parts().contains(where: \.isAdvisory) else {
             try subscribeToAdvisories(info)
-            return completion(nil)
+            // The listing can be long, so it is flushed before the client can ask for another.
+            let resume = suspend(completion)
+            engine.after(.zero) { resume(nil) }
+            return
         }
         let plan = try SubscriptionPlan(info, for: self)
+        guard plan.patterns.isEmpty || consumers.values.count(where: \.hasWildcard) < JmsConnection.maxWildcardConsumers
+        else {
+            throw .resourceLimit("a connection can have \(JmsConnection.maxWildcardConsumers) wildcard queue consumers")
+        }
         let resume = suspend(completion)
         let consumer = JmsConsumer(info, plan: plan, of: self)
         consumers[info.consumer] = consumer
@@ -219,25 +232,45 @@ final class JmsConnection {
     }
 
     private func subscribeToAdvisories(_ info: ConsumerInfo) throws(JavaException) {
-        let names = Set(try info.destination.parts().map(\.name))
-        guard names == ["ActiveMQ.Advisory.TempQueue", "ActiveMQ.Advisory.TempTopic"], advisoryConsumer == nil else {
-            throw .unsupported("advisory topics", instead: "use the management API or the metrics")
+        let parts = try info.destination.parts()
+        let kinds = Set(JmsDestination.Kind.allCases.filter { parts.contains($0.advisoryTopic) })
+        guard kinds.count == parts.count else {
+            throw .unsupported(
+                "advisory topics other than those that list destinations",
+                instead: "use the management API or the metrics")
         }
-        advisoryConsumer = info.consumer
+        guard info.selector?.isEmpty ?? true, info.subscription == nil, info.prefetch > 0 else {
+            throw .unsupported("selectors, durable subscriptions or a prefetch of 0 on advisory topics")
+        }
+        guard advisoryConsumers.count < JmsConnection.maxAdvisoryConsumers else {
+            throw .resourceLimit("a connection can have \(JmsConnection.maxAdvisoryConsumers) advisory consumers")
+        }
         let advisories = engine.jms.advisories ?? JmsAdvisories(engine)
         engine.jms.advisories = advisories
-        advisories.subscribe(queues.session.id) { [unowned self] change in
+        let producer = "ID:martlet-advisories-\(engine.nodeId)-\(engine.nextSerial())"
+        var sequence: Int64 = 0
+        advisoryConsumers[info.consumer] = advisories.subscribe(to: kinds, for: queues.session) {
+            [unowned self] change in
+            sequence += 1
             var message = JmsMessage()
-            message.destination = info.destination
-            message.id.producer.connection = "ID:martlet-advisories-\(engine.nodeId)"
-            message.id.sequence = engine.nextSerial()
+            message.destination = change.destination.kind.advisoryTopic
+            message.type = "Advisory"
+            message.id.producer.connection = producer
+            message.id.sequence = sequence
             message.advisory = Nested(change)
             send(.dispatch(MessageDispatch(message, to: info.consumer, at: info.destination)))
         }
     }
 
+    private func removeAdvisoryConsumers(where isRemoved: (ConsumerId) -> Bool) {
+        for (id, subscription) in advisoryConsumers where isRemoved(id) {
+            advisoryConsumers[id] = nil
+            engine.jms.advisories?.unsubscribe(subscription)
+        }
+    }
+
     private func acknowledge(_ ack: MessageAck, completion: @escaping Completion) throws(JavaException) {
-        guard ack.consumer != advisoryConsumer else { return completion(nil) }
+        guard advisoryConsumers[ack.consumer] == nil else { return completion(nil) }
         let consumer = consumers[ack.consumer]
         if let id = ack.transaction, ack.kind == .standard || ack.kind == .individual, consumer?.isBrowser != true {
             try transactions.add(ack, to: id)
@@ -269,7 +302,7 @@ final class JmsConnection {
     /// The declarations that a send to, or a consumer of, one part of a destination needs first.
     func declarations(for part: JmsDestination) throws(JavaException) -> [QueueOperation] {
         guard part.kind != .topic else { return [] }
-        guard !part.hasWildcard else { throw .unsupported("wildcards in queue names", instead: "list the queues") }
+        guard !part.isQueuePattern else { throw .unsupported("sending to queue wildcards", instead: "list the queues") }
         let name = try part.key()
         guard virtualHost.queues[name] == nil, !name.hasPrefix(SessionChannel.replyPrefix) else { return [] }
         guard !part.isTemporary else {
@@ -307,11 +340,11 @@ final class JmsConnection {
             producers.remove { $0 == id }
             return completion(nil)
         case .consumer(let id):
-            if id == advisoryConsumer { engine.jms.advisories?.unsubscribe(queues.session.id) }
-            if id == advisoryConsumer { advisoryConsumer = nil }
+            removeAdvisoryConsumers { $0 == id }
             removed = consumers[id].map { [$0] } ?? []
         case .session(let id):
             producers.remove { $0.session == id.session }
+            removeAdvisoryConsumers { $0.session == id.session }
             removed = consumers.values.filter { $0.id.session == id.session }
         case .connection: removed = Array(consumers.values)
         }

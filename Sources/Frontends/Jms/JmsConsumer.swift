@@ -1,4 +1,5 @@
-// A JMS consumer or queue browser. It has its own channel, with one engine consumer for each queue that it reads.
+// A JMS consumer or queue browser. Each queue that it reads is a source with its own channel, so a queue that is
+// deleted or refuses the consumer does not affect the others. Wildcards add and remove sources at any time.
 //
 // The client does much of JMS itself. After a rollback or `recover` it redelivers from its own memory, so the messages
 // stay unacked here until the client acknowledges them, gives up on them, or closes the consumer.
@@ -8,6 +9,7 @@
 //
 // Owner: the connection's event loop.
 
+import AmqpEncoding
 import Basics
 import Environment
 import MetadataService
@@ -17,6 +19,33 @@ import QueueEngine
 final class JmsConsumer {
     private typealias Entry = DispatchedMessages.Entry
 
+    private final class Source {
+        let number: Int
+        let destination: JmsDestination
+        let subscription: Subscription
+        let channel: CallbackChannel
+        /// Set if a wildcard has found the queue.
+        let matchedQueue: Uuid?
+        /// The engine's prefetch that was set last.
+        var window = Prefetch.paused
+        /// No more messages will arrive. The source stays until the client has finished those that it has.
+        var hasEnded = false
+
+        init(_ planned: SubscriptionPlan.Source, number: Int, channel: CallbackChannel, matchedQueue: Uuid?) {
+            destination = planned.destination
+            subscription = planned.subscription
+            self.number = number
+            self.channel = channel
+            self.matchedQueue = matchedQueue
+        }
+    }
+
+    private static let maxSources = 1000
+    private static let tooManyQueues = QueueError(
+        .resourceLimit,
+        explanation: "a consumer can read \(maxSources) queues, and a connection \(JmsConnection.maxChannels)")
+    /// How long a wildcard leaves out a queue that has refused the consumer.
+    private static let rematchInterval = Duration.seconds(5)
     /// How often a consumer checks whether its deleted queue exists again.
     private static let resubscribeInterval = Duration.milliseconds(250)
     /// Bounds `groups`. A group that is forgotten is announced as new again.
@@ -28,11 +57,13 @@ final class JmsConsumer {
     private let subscriptionName: String?
     private let plan: SubscriptionPlan
     private let connection: JmsConnection
-    private var channel: CallbackChannel?
-    private var dispatched: DispatchedMessages
+    private let matcher: QueueMatcher?
+    /// By number. Empty once the consumer has closed.
+    private var sources = SortedDictionary<Int, Source>()
+    private var nextSourceNumber = 0
+    private var matchedQueues: Set<Uuid> = []
+    private var dispatched = DispatchedMessages()
     private var prefetch: Int
-    /// The engine's prefetch last set for each source.
-    private var windows: [Prefetch] = []
     /// Identifies the pull in progress.
     private var pullNumber: Int64?
     private var pullTimer: TimerToken?
@@ -41,7 +72,7 @@ final class JmsConsumer {
     /// The hashes of the message groups that the consumer has been sent.
     private var groups: Set<UInt64> = []
     /// The sources whose browse has not ended.
-    private var browsedCount: Int
+    private var browsedCount = 0
 
     init(_ info: ConsumerInfo, plan: SubscriptionPlan, of connection: JmsConnection) {
         id = info.consumer
@@ -50,12 +81,12 @@ final class JmsConsumer {
         subscriptionName = info.subscription
         self.plan = plan
         self.connection = connection
-        dispatched = DispatchedMessages(sourceCount: plan.sources.count)
+        matcher = plan.patterns.isEmpty ? nil : QueueMatcher(plan.patterns, for: connection.queues.session)
         // A browser takes nothing from other consumers, so it need not pull.
         prefetch = max(info.isBrowser ? 1 : 0, Int(info.prefetch))
-        browsedCount = plan.sources.count
     }
 
+    var hasWildcard: Bool { matcher != nil }
     private var engine: LoopEngine { connection.engine }
 
     // MARK: Starting and closing
@@ -76,24 +107,74 @@ final class JmsConsumer {
     }
 
     private func consume(completion: @escaping (QueueError?) -> Void) {
-        let channel = connection.queues.openChannel()
-        self.channel = channel
-        channel.onEvent = { [self] in handle($0) }
-        windows = plan.sources.indices.map(window)
-        channel.send(.setPrefetch(windows[0], isShared: false))
-        channel.call(plan.sources.map { .consume($0.subscription) }) { [self] error in
-            if error != nil { self.channel = nil }
-            completion(error)
+        let matches = matcher?.queues.filter(needsSource) ?? []
+        guard hasCapacity(for: plan.sources.count + matches.count) else { return completion(JmsConsumer.tooManyQueues) }
+        let added = plan.sources.map { addSource($0, matchedQueue: nil) } + matches.map(addSource)
+        browsedCount = added.count
+        if !isBrowser { matcher?.watch { [weak self] in self?.consume(matches: $0) } }
+        if isBrowser, added.isEmpty { dispatch(nil) }
+        gather(added, operation: subscribe) { [self] (errors: [QueueError?]) in
+            guard let error = errors.compactMap(\.self).first else { return completion(nil) }
+            closeSources(lastDelivered: -1) { completion(error) }
+        }
+    }
+
+    private func hasCapacity(for count: Int) -> Bool {
+        sources.count + count <= JmsConsumer.maxSources
+            && connection.queues.channelCount + count <= JmsConnection.maxChannels
+    }
+
+    private func addSource(_ planned: SubscriptionPlan.Source, matchedQueue: Uuid?) -> Source {
+        let number = nextSourceNumber
+        nextSourceNumber += 1
+        let source = Source(
+            planned, number: number, channel: connection.queues.openChannel(), matchedQueue: matchedQueue)
+        source.channel.onEvent = { [self] event in
+            if let source = sources[number] { handle(event, of: source) }
+        }
+        sources[number] = source
+        return source
+    }
+
+    private func subscribe(to source: Source, completion: @escaping (QueueError?) -> Void) {
+        source.window = window(of: source)
+        source.channel.call([.setPrefetch(source.window, isShared: false), .consume(source.subscription)]) {
+            [self] error in
+            guard let error, sources[source.number] != nil else { return completion(nil) }
+            sources[source.number] = nil
+            guard let queue = source.matchedQueue else { return completion(error) }
+            if error.kind == .notFound {
+                handleEnd(of: source)
+            } else if isBrowser {
+                return completion(error)
+            } else {
+                rematch(queue, after: error)
+            }
+            completion(nil)
         }
     }
 
     /// Returns the unfinished messages to their queues. Those that the application has not seen were only prefetched,
     /// and must not count as delivered: short-lived consumers would otherwise turn them into dead letters.
     func close(lastDelivered: Int64, completion: @escaping () -> Void) {
+        closeSources(lastDelivered: lastDelivered) { [self] in deleteOwnQueue(completion: completion) }
+    }
+
+    func stop() {
         stopPulling()
-        guard let channel = channel.take() else { return deleteOwnQueue(completion: completion) }
-        channel.send(.limitSeen(to: dispatched.lastSeenTag(lastDelivered: lastDelivered)))
-        channel.close { [self] in deleteOwnQueue(completion: completion) }
+        matcher?.stop()
+    }
+
+    private func closeSources(lastDelivered: Int64, completion: @escaping () -> Void) {
+        stop()
+        matchedQueues = []
+        let tags = exchange(&dispatched, with: DispatchedMessages()).lastSeenTags(lastDelivered: lastDelivered)
+        gather(exchange(&sources, with: SortedDictionary()).map(\.value)) { source, done in
+            source.channel.send(.limitSeen(to: tags[source.number] ?? 0))
+            source.channel.close { done(()) }
+        } completion: { (_: [Void]) in
+            completion()
+        }
     }
 
     private func deleteOwnQueue(completion: @escaping () -> Void) {
@@ -101,29 +182,71 @@ final class JmsConsumer {
         connection.queues.declare([.deleteQueue(name, ifUnused: false, ifEmpty: false)]) { _ in completion() }
     }
 
+    // MARK: Wildcards
+
+    /// A queue without a leader is reported again when it has one. A browser cannot leave it out, and waits.
+    private func needsSource(_ queue: QueueDefinition) -> Bool {
+        !matchedQueues.contains(queue.id) && !plan.sources.contains { $0.subscription.queue == queue.name }
+            && (isBrowser || engine.location(of: queue) != nil)
+    }
+
+    /// A pull does not wait for such a queue.
+    private func isOfflineMatch(_ source: Source) -> Bool {
+        guard let queue = source.matchedQueue.flatMap({ engine.table.queues[$0] }) else { return false }
+        return engine.location(of: queue) == nil
+    }
+
+    private func addSource(matching queue: QueueDefinition) -> Source {
+        matchedQueues.insert(queue.id)
+        return addSource(plan.source(matching: queue.name, number: nextSourceNumber), matchedQueue: queue.id)
+    }
+
+    private func consume(matches: [QueueDefinition]) {
+        for queue in matches where needsSource(queue) {
+            guard hasCapacity(for: 1) else { return connection.report(JavaException(JmsConsumer.tooManyQueues)) }
+            subscribe(to: addSource(matching: queue)) { _ in }
+        }
+    }
+
+    private func rematch(_ queue: Uuid, after error: QueueError) {
+        engine.logger.warning(
+            "connection", message: "a JMS wildcard consumer cannot read one of its queues; retrying",
+            fields: [("destination", destination.url), ("reason", error.explanation)], atMostEvery: .seconds(60))
+        engine.after(JmsConsumer.rematchInterval) { [weak self] in
+            self?.matchedQueues.remove(queue)
+            self?.matcher?.update([queue])
+        }
+    }
+
     // MARK: Dispatching
 
-    private func handle(_ event: SessionEvent) {
+    private func handle(_ event: SessionEvent, of source: Source) {
         switch event {
-        case .delivered(let run, let firstTag, let consumer, let queue):
-            guard let source = plan.sources.firstIndex(where: { $0.subscription.tag == consumer }) else { return }
+        case .delivered(let run, let firstTag, _, let queue):
             for (tag, entry) in zip(firstTag..., run.entries) {
-                var message = JmsMessage(entry, of: queue.id, for: plan.sources[source].destination)
+                var message = JmsMessage(entry, of: queue.id, for: source.destination)
                 message.id.brokerSequence = engine.nextSerial()
                 message.brokerOutTime = engine.node.wallClock.milliseconds
                 if !isBrowser { markGroup(of: &message) }
-                dispatched.add(message, tag: tag, source: source)
+                dispatched.add(message, tag: tag, source: source.number)
                 dispatch(message)
             }
-        case .consumerEnded where isBrowser:
+        case .consumerEnded: handleEnd(of: source)
+        case .channelFailed(let error): connection.report(JavaException(error))
+        case .responded, .directReply, .confirmed, .notStored, .returned, .blocked, .unblocked: break
+        }
+    }
+
+    private func handleEnd(of source: Source) {
+        if isBrowser {
             browsedCount -= 1
             if browsedCount == 0 { dispatch(nil) }
-        case .consumerEnded(let tag):
-            if let source = plan.sources.firstIndex(where: { $0.subscription.tag == tag }) {
-                handleDeletion(of: source)
-            }
-        case .channelFailed(let error): if channel != nil { connection.report(JavaException(error)) }
-        case .responded, .directReply, .confirmed, .notStored, .returned, .blocked, .unblocked: break
+        } else if let queue = source.matchedQueue {
+            matchedQueues.remove(queue)
+            source.hasEnded = true
+            update(source)
+        } else {
+            handleDeletion(of: source)
         }
     }
 
@@ -136,8 +259,8 @@ final class JmsConsumer {
 
     /// As in ActiveMQ, the consumer of a deleted queue continues when the queue is created again. Nobody else would create
     /// the queue or binding of a subscriber.
-    private func handleDeletion(of source: Int) {
-        let deleted = plan.sources[source].destination
+    private func handleDeletion(of source: Source) {
+        let deleted = source.destination
         let exception = JavaException.invalidDestination(
             "a queue of \(destination.url) was deleted while it had a consumer")
         if deleted.isTemporary {
@@ -149,16 +272,14 @@ final class JmsConsumer {
         }
     }
 
-    private func resubscribe(to source: Int) {
-        guard let channel, channel.isOpen else { return }
-        let subscription = plan.sources[source].subscription
-        guard connection.virtualHost.queues[subscription.queue] != nil else {
+    private func resubscribe(to source: Source) {
+        guard sources[source.number] != nil, source.channel.isOpen else { return }
+        guard connection.virtualHost.queues[source.subscription.queue] != nil else {
             engine.after(JmsConsumer.resubscribeInterval) { [weak self] in self?.resubscribe(to: source) }
             return
         }
-        channel.send(.setPrefetch(windows[source], isShared: false))
-        channel.call([.consume(subscription)]) { [self] error in
-            if let error, self.channel != nil { connection.fail(JavaException(error)) }
+        subscribe(to: source) { [connection] error in
+            if let error { connection.fail(JavaException(error)) }
         }
     }
 
@@ -174,16 +295,26 @@ final class JmsConsumer {
         updateWindows()
     }
 
-    private func window(of source: Int) -> Prefetch {
-        let counts = dispatched.counts[source]
+    private func window(of source: Source) -> Prefetch {
+        let counts = dispatched.counts[source.number] ?? (all: 0, seen: 0)
         guard prefetch == 0 else { return .limited(prefetch + counts.seen) }
         return pullNumber == nil ? .paused : .limited(counts.all + 1)
     }
 
     private func updateWindows() {
-        for source in windows.indices where windows[source] != window(of: source) {
-            windows[source] = window(of: source)
-            channel?.send(.setConsumerPrefetch(windows[source], tag: plan.sources[source].subscription.tag))
+        for (_, source) in sources { update(source) }
+    }
+
+    private func updateSources(of entries: [Entry]) {
+        for entry in entries { sources[entry.source].map(update) }
+    }
+
+    private func update(_ source: Source) {
+        if source.hasEnded, dispatched.counts[source.number] == nil {
+            sources.removeValue(forKey: source.number)?.channel.close {}
+        } else if source.window != window(of: source) {
+            source.window = window(of: source)
+            source.channel.send(.setConsumerPrefetch(source.window, tag: source.subscription.tag))
         }
     }
 
@@ -201,7 +332,9 @@ final class JmsConsumer {
         pullNumber = number
         updateWindows()
         guard deadline != .distantFuture else { return }
-        channel?.call(plan.sources.map { .drain(tag: $0.subscription.tag) }) { [self] _ in
+        gather(sources.map(\.value).filter { !isOfflineMatch($0) }) { source, done in
+            source.channel.call([.drain(tag: source.subscription.tag)]) { _ in done(()) }
+        } completion: { [self] (_: [Void]) in
             guard pullNumber == number else { return }
             pullTimer = engine.after(max(.zero, deadline - engine.loop.now)) { [self] in
                 pullTimer = nil
@@ -210,7 +343,7 @@ final class JmsConsumer {
         }
     }
 
-    func stopPulling() {
+    private func stopPulling() {
         pullNumber = nil
         if let timer = pullTimer.take() { engine.loop.cancel(timer) }
     }
@@ -233,15 +366,15 @@ final class JmsConsumer {
 
     private func markSeen(_ entries: [Entry]) {
         for entry in entries { dispatched.markSeen(entry) }
-        updateWindows()
+        updateSources(of: entries)
     }
 
     /// Returns nil if `ack` matches no messages. If it is ambiguous, the client and the broker disagree about which
     /// messages are unfinished, and a guess could lose one. A new connection makes both start over.
     func acknowledged(by ack: MessageAck) -> [DispatchedMessages.Entry]? {
-        guard channel?.isOpen == true else { return nil }
         switch dispatched.match(ack) {
-        case .matched(let entries): return entries
+        case .matched(let entries):
+            return entries.allSatisfy { sources[$0.source]?.channel.isOpen == true } ? entries : nil
         case .unmatched: return nil
         case .ambiguous:
             connection.reconnect(
@@ -254,21 +387,25 @@ final class JmsConsumer {
     /// The windows shrink first, so that the acknowledgements do not make room for more messages than are wanted.
     private func finish(_ entries: [Entry], as disposition: Disposition = .acknowledged) {
         for entry in forget(entries) {
-            channel?.send(.acknowledge(Acknowledgement(.run(first: entry.tag, count: 1), as: disposition)))
+            sources[entry.source]?.channel.send(
+                .acknowledge(Acknowledgement(.run(first: entry.tag, count: 1), as: disposition)))
         }
     }
 
     /// Returns the entries that were still there.
     @discardableResult
     func forget(_ entries: [DispatchedMessages.Entry]) -> [DispatchedMessages.Entry] {
-        defer { updateWindows() }
+        defer { updateSources(of: entries) }
         return entries.filter { dispatched.remove($0) }
     }
 
-    /// Takes the deliveries out of the channel for a commit, so that closing the consumer does not requeue them.
-    func takeDeliveries(_ entries: [DispatchedMessages.Entry]) -> Commit.Input? {
-        guard let channel = channel?.state else { return nil }
-        return Commit.Input(channel: channel, settlements: [channel.takeDeliveries(tags: entries.map(\.tag))])
+    /// Takes the deliveries out of their channels for a commit, so that closing the consumer does not requeue them.
+    func takeDeliveries(_ entries: [DispatchedMessages.Entry]) -> [Commit.Input] {
+        Dictionary(grouping: entries, by: \.source).sorted { $0.key < $1.key }.compactMap { number, entries in
+            sources[number]?.channel.state.map {
+                Commit.Input(channel: $0, settlements: [$0.takeDeliveries(tags: entries.map(\.tag))])
+            }
+        }
     }
 
     // MARK: Dead letters
@@ -296,20 +433,22 @@ final class JmsConsumer {
 
     /// Nil if it has been deleted.
     private func queue(of entry: Entry) -> QueueDefinition? {
-        connection.virtualHost.queues[plan.sources[entry.source].subscription.queue]
+        sources[entry.source].flatMap { connection.virtualHost.queues[$0.subscription.queue] }
     }
 
     /// Calls back early if the move is delayed. A later failure is then reported to the connection.
     private func moveToDeadLetterQueue(
         _ entry: Entry, failure: DeliveryFailure, completion: @escaping JmsConnection.Completion
     ) {
-        guard let channel = channel?.state, let delivery = channel.takeDelivery(tag: entry.tag) else {
+        guard let source = sources[entry.source], let channel = source.channel.state,
+            let delivery = channel.takeDelivery(tag: entry.tag)
+        else {
             return completion(nil)
         }
         dispatched.markPoison(entry)
         var waiter: JmsConnection.Completion? = completion
         let message = PoisonMessage(
-            channel: channel, tag: entry.tag, delivery: delivery, destination: plan.sources[entry.source].destination,
+            channel: channel, tag: entry.tag, delivery: delivery, destination: source.destination,
             failure: failure
         ) { [weak self] in
             self?.updateWindows()

@@ -1,6 +1,7 @@
 // The parts of JMS that also apply to the clients of other protocols.
 
 package import AmqpEncoding
+package import Basics
 package import Configuration
 package import QueueEngine
 package import Selectors
@@ -23,5 +24,9 @@ package struct JmsConventions: QueueConventions {
     /// it, its first JMS consumer does.
     package func implicitBinding(ofQueue name: ShortString) -> BindingDeclaration? {
         hasListeners ? JmsNames.virtualTopicBinding(of: name) : nil
+    }
+
+    package func occurrence(after message: Message, now: Timestamp) -> Occurrence? {
+        JmsNames.delayedExchanges.contains(message.exchange) ? RecurringJob(message)?.nextOccurrence(now: now) : nil
     }
 }

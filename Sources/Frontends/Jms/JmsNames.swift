@@ -73,9 +73,14 @@ extension JmsDestination {
     var hasWildcard: Bool {
         name.utf8.contains { $0 == 0x2a || $0 == 0x3e } && words.contains { $0 == "*" || $0 == ">" }
     }
+    /// Whether a consumer reads all matching queues. `Consumer.NAME.VirtualTopic.>` is instead one queue for all matching
+    /// topics.
+    var isQueuePattern: Bool {
+        kind == .queue && hasWildcard && (virtualTopic == nil || ["*", ">"].contains(words[1]))
+    }
     var url: String { (JmsDestination.schemes.first { $0.kind == kind }?.prefix ?? "") + name }
 
-    private var words: [Substring] { name.split(separator: ".", omittingEmptySubsequences: false) }
+    var words: [Substring] { name.split(separator: ".", omittingEmptySubsequences: false) }
 
     /// A name without a scheme is of the kind `fallback`.
     init(url: String, or fallback: Kind) {
@@ -165,6 +170,26 @@ extension JmsDestination {
         guard ifDecodable != nil else { return nil }
     }
 
+    /// Nil if JMS clients cannot name the queue.
+    init?(_ queue: QueueDefinition) {
+        if queue.declaration.isExclusive {
+            self.init(temporary: queue.name)
+        } else {
+            self.init(.queue, name: queue.name.description)
+            guard !isQueuePattern, !queue.name.hasPrefix("amq."), hasSingleKey(queue.name) else { return nil }
+        }
+    }
+
+    /// Nil unless the binding key names exactly one topic.
+    init?(boundTopic key: ShortString) {
+        self.init(topicKey: key)
+        guard !hasWildcard, hasSingleKey(key) else { return nil }
+    }
+
+    private func hasSingleKey(_ expected: ShortString) -> Bool {
+        ifDecodable != nil && !name.utf8.contains(UInt8(ascii: ",")) && (try? key()) == expected
+    }
+
     /// The `reply-to` property. For a queue it is the routing key that an AMQP responder needs.
     func replyAddress() throws(JavaException) -> ShortString {
         kind == .topic ? try JmsNames.shortString(url, describing: "the reply destination") : try key()
@@ -180,6 +205,20 @@ extension JmsDestination {
         let words = words
         guard words.count > 3, words[2] == "VirtualTopic" else { return nil }
         return JmsDestination(.topic, name: words[2...].joined(separator: "."))
+    }
+}
+
+extension JmsDestination.Kind {
+    /// The topic that announces the destinations of this kind.
+    var advisoryTopic: JmsDestination {
+        let suffix =
+            switch self {
+            case .queue: "Queue"
+            case .topic: "Topic"
+            case .temporaryQueue: "TempQueue"
+            case .temporaryTopic: "TempTopic"
+            }
+        return JmsDestination(.topic, name: "ActiveMQ.Advisory.\(suffix)")
     }
 }
 

@@ -8,6 +8,8 @@
 import AmqpEncoding
 import Bytes
 import Basics
+import ClusterImage
+import Configuration
 import MetadataService
 import OpenWire
 import QueueEngine
@@ -16,6 +18,12 @@ import QueueEngine
 struct JmsPublish {
     let publication: Publication
     let message: Message
+    var isRecurring = false
+
+    /// A schedule begins when its message is published, which a transaction or flow control can postpone.
+    func message(on engine: LoopEngine) -> Message {
+        isRecurring ? RecurringJob(message)?.restarted(at: engine.node.wallClock) ?? message : message
+    }
 }
 
 final class JmsProducers {
@@ -34,11 +42,13 @@ final class JmsProducers {
     /// The channel for non-persistent messages whose sender awaits no response. Queues do not sync their logs for
     /// these.
     private var unconfirmed: CallbackChannel?
+    private let maxDelay: Int
     let held: HeldSends
     private let repeated: RepeatedSends
 
     init(_ connection: JmsConnection) {
         self.connection = connection
+        maxDelay = connection.engine.node.configuration[BrokerKeys.delayMaxMs]
         held = HeldSends(connection)
         repeated = RepeatedSends(connection)
     }
@@ -81,6 +91,7 @@ final class JmsProducers {
         }
         let kind: HeldSends.Kind = isAwaited ? .awaited : hasWindow ? .windowed : .unbounded
         do throws(JavaException) {
+            if message.destination == JmsNames.schedulerManagement { return try manage(message, completion: done) }
             let (publishes, declarations) = try prepare(message)
             declare(declarations, completion: done) { [self] in
                 if let transaction { return done(connection.transactions.add(publishes, to: transaction)) }
@@ -98,6 +109,32 @@ final class JmsProducers {
         } catch {
             done(error)
         }
+    }
+
+    /// Runs after the connection's earlier sends are stored, and before its later commands.
+    private func manage(_ message: JmsMessage, completion: @escaping JmsConnection.Completion) throws(JavaException) {
+        try checkPermissions(for: message.destination)
+        try requireScheduler()
+        let request = try SchedulerRequest(message, of: connection)
+        var declarations = Declarations()
+        if let replyTo = request.replyTo {
+            try checkPermissions(for: replyTo)
+            declarations.byUser = try connection.declarations(for: replyTo)
+        }
+        declare(declarations, completion: completion) { [self] in
+            let resume = connection.suspend(completion)
+            gather([confirming, unconfirmed].compactMap(\.self)) { channel, done in
+                // A send that fails reports its own error.
+                channel.call([.flush]) { _ in done(()) }
+            } completion: { (_: [Void]) in
+                request.run(completion: resume)
+            }
+        }
+    }
+
+    private func requireScheduler() throws(JavaException) {
+        guard let blockers = connection.engine.node.blockedFeatures[.jmsScheduler] else { return }
+        throw .jms("scheduled messages cannot recur, be browsed or be removed until \(blockers.enablingCondition)")
     }
 
     private func submit(
@@ -128,7 +165,7 @@ final class JmsProducers {
                 }
             }
         }
-        for each in publishes { unconfirmed?.send(.publish(each.publication, [each.message])) }
+        for each in publishes { unconfirmed?.send(.publish(each.publication, [each.message(on: connection.engine)])) }
     }
 
     /// Calls back when all messages are stored, or with an error if any may not be. `publishes` must not be empty.
@@ -139,7 +176,8 @@ final class JmsProducers {
         }
         var progress: (remaining: Int, failure: JavaException?) = (publishes.count, nil)
         for each in publishes {
-            confirming?.publish(each.message, as: each.publication) { [key = each.publication.key] isStored in
+            confirming?.publish(each.message(on: connection.engine), as: each.publication) {
+                [key = each.publication.key] isStored in
                 if !isStored, progress.failure == nil {
                     progress.failure = .resourceLimit(
                         "the message for '\(key)' was not stored: a queue is full or unavailable")
@@ -171,10 +209,14 @@ final class JmsProducers {
         let engine = connection.engine
         let outgoing = try OutgoingMessage(
             sent, from: connection.authenticatedUser, maxBytes: engine.maxMessageBytes,
-            now: engine.node.wallClock)
+            maxDelay: maxDelay, now: engine.node.wallClock)
+        if outgoing.isRecurring { try requireScheduler() }
         var publishes: [JmsPublish] = []
         var declarations = Declarations()
         for part in try sent.destination.parts() {
+            guard part != JmsNames.schedulerManagement else {
+                throw .invalidDestination("\(part.name) cannot be part of a composite destination")
+            }
             try checkPermissions(for: part)
             declarations.byUser += try connection.declarations(for: part)
             let key = try part.key()
@@ -186,7 +228,7 @@ final class JmsProducers {
                     exchange: exchange, keys: [key], properties: outgoing.properties, body: outgoing.body)
             else { throw .messageFormat("the properties are nested too deeply") }
             let publication = Publication(exchange: exchange, key: key, isMandatory: false)
-            publishes.append(JmsPublish(publication: publication, message: message))
+            publishes.append(JmsPublish(publication: publication, message: message, isRecurring: outgoing.isRecurring))
         }
         return (publishes, declarations)
     }
@@ -194,10 +236,7 @@ final class JmsProducers {
     /// The channel checks the permissions again, but a channel error would also fail the other sessions' sends. For a
     /// scheduled message this is the only check.
     private func checkPermissions(for part: JmsDestination) throws(JavaException) {
-        guard !part.isAdvisory else { throw .unsupported("advisory topics") }
-        guard part != JmsNames.schedulerManagement else {
-            throw .unsupported("browsing or removing scheduled messages through \(part.name)")
-        }
+        guard !part.isAdvisory else { throw .unsupported("sending to advisory topics") }
         let key = try part.key()
         do throws(QueueError) {
             let permissions = connection.queues.session.permissions

@@ -127,7 +127,7 @@ final class JmsTransactions {
             }
             acknowledged.append((consumer, entries))
         }
-        let inputs = acknowledged.compactMap { $0.consumer.takeDeliveries($0.entries) }
+        let inputs = acknowledged.flatMap { $0.consumer.takeDeliveries($0.entries) }
         let publishes = transaction.publishes
         let commit = Commit(
             for: connection.queues.session, inputs: Commit.Input.merged(inputs), runCount: publishes.count

@@ -36,55 +36,45 @@ enum JmsHeader {
     static let originalDestination: ShortString = "origin"
     /// The number of the transaction in which the message was sent.
     static let transaction: ShortString = "tx"
+    /// See `JmsSchedule`.
+    static let schedule: ShortString = "schedule"
     static let reservedProperties: ShortString = "properties"
 }
 
 struct OutgoingMessage {
-    private static let delayProperty = "AMQ_SCHEDULED_DELAY"
-    private static let jobIdProperty: ShortString = "scheduledJobId"
+    /// Space for the longer message ID of a later occurrence, and for the headers of a browsed copy.
+    private static let scheduleHeadroomBytes = 512
 
     private(set) var properties = Properties()
     private(set) var body = ByteSlice.empty
     /// In milliseconds.
     private(set) var delay = 0
+    private(set) var isRecurring = false
     private var headers: [FieldTable.Field] = []
     private var envelope: FieldTable = [:]
 
     /// `user` becomes `JMSXUserID`. It is nil for a client that has sent no credentials.
-    init(_ message: JmsMessage, from user: ShortString?, maxBytes: Int, now: Timestamp) throws(JavaException) {
+    init(_ message: JmsMessage, from user: ShortString?, maxBytes: Int, maxDelay: Int, now: Timestamp)
+        throws(JavaException)
+    {
         guard message.skippedBytes == 0 else { throw OutgoingMessage.tooLarge(maxBytes) }
         guard message.kind != .blob else { throw .unsupported("blob messages") }
-        let map: PropertyMap
-        do throws(OpenWireError) {
-            map = try PropertyMap(decoding: message.properties)
-        } catch {
-            throw .messageFormat("\(error)")
+        let map = try message.propertyMap()
+        if let schedule = try JmsSchedule(FieldTable(map, names: JmsSchedule.propertyNames), maxDelay: maxDelay) {
+            delay = schedule.firstDelay(at: Int(now.milliseconds))
+            isRecurring = schedule.isRecurring
+            let first = JmsSchedule.Position(due: Int(now.milliseconds) + delay)
+            if isRecurring { envelope[JmsHeader.schedule] = schedule.encoded(at: first) }
         }
-        delay = try OutgoingMessage.delay(in: map)
         try setBody(of: message, maxBytes: maxBytes)
         try setFields(of: message, now: now)
         try setProperties(map)
         properties[.userId] = user
         properties.headers = FieldTable(headers + [FieldTable.Field(name: JmsHeader.envelope, value: .table(envelope))])
-        let limit = Message.maxPropertiesBytes
+        let limit = Message.maxPropertiesBytes - (delay > 0 ? OutgoingMessage.scheduleHeadroomBytes : 0)
         guard properties.encoded.count <= limit else {
             throw .messageFormat("the properties have \(properties.encoded.count) bytes, and the limit is \(limit)")
         }
-    }
-
-    private static func delay(in map: PropertyMap) throws(JavaException) -> Int {
-        func number(_ name: String) -> Int64? {
-            if case .text(let digits) = map[name] { Int64(digits.string) } else { map[name]?.integer }
-        }
-        guard !map.entries.isEmpty else { return 0 }
-        guard map["AMQ_SCHEDULED_CRON"] == nil, number("AMQ_SCHEDULED_REPEAT") ?? 0 == 0 else {
-            throw .unsupported("cron and repeated schedules", instead: "send each message with \(delayProperty)")
-        }
-        guard map[delayProperty] != nil else { return 0 }
-        guard let delay = number(delayProperty), (0...Int64(Message.maxTtlMilliseconds)).contains(delay) else {
-            throw .messageFormat("\(delayProperty) must be a number of milliseconds")
-        }
-        return Int(delay)
     }
 
     // MARK: Body
@@ -145,7 +135,9 @@ struct OutgoingMessage {
             // The lifetime begins when the message enters its queue, after any delay.
             let lifetime = max(0, min(message.expiration - max(0, now.milliseconds), Int64(Message.maxTtlMilliseconds)))
             properties[.expiration] = ShortString("\(lifetime)".utf8)
-            envelope[JmsHeader.expiration] = .long(Int(min(message.expiration, .max - Int64(delay))) + delay)
+            if !isRecurring {
+                envelope[JmsHeader.expiration] = .long(Int(min(message.expiration, .max - Int64(delay))) + delay)
+            }
         }
         set(.messageId, or: JmsHeader.messageId, to: message.id.storedText)
         if message.timestamp > 0 {
@@ -158,7 +150,7 @@ struct OutgoingMessage {
         if message.groupSequence != 0 { add(JmsHeader.groupSequence, value: FieldValue(.int(message.groupSequence))) }
         if delay > 0 {
             add(Exchange.delayHeader, value: .long(delay))
-            add(OutgoingMessage.jobIdProperty, value: .text(message.id.storedText))
+            add(JmsSchedule.jobIdProperty, value: .text(message.id.storedText))
         }
         envelope[JmsHeader.transaction] = message.transaction?.number.map { .long(Int($0)) }
         envelope[JmsHeader.originalDestination] = message.originalDestination.map { .text($0.url) }
@@ -176,17 +168,26 @@ struct OutgoingMessage {
 
     private mutating func setProperties(_ map: PropertyMap) throws(JavaException) {
         var reserved: [FieldTable.Field] = []
-        for entry in map.entries where entry.name != OutgoingMessage.delayProperty {
+        for entry in map.entries where !JmsSchedule.propertyNames.contains(entry.name) {
             guard entry.name.utf8.count <= 255 else { throw .messageFormat("a property name is longer than 255 bytes") }
             let field = FieldTable.Field(name: ShortString(entry.name.utf8), value: FieldValue(entry.value))
             if JmsHeader.reserved.contains(field.name) {
                 reserved.append(field)
-            } else if !JmsHeader.fields.contains(field.name), delay == 0 || field.name != OutgoingMessage.jobIdProperty
-            {
+            } else if !JmsHeader.fields.contains(field.name), delay == 0 || field.name != JmsSchedule.jobIdProperty {
                 headers.append(field)
             }
         }
         if !reserved.isEmpty { envelope[JmsHeader.reservedProperties] = .table(FieldTable(reserved)) }
+    }
+}
+
+extension JmsMessage {
+    func propertyMap() throws(JavaException) -> PropertyMap {
+        do throws(OpenWireError) {
+            return try PropertyMap(decoding: properties)
+        } catch {
+            throw .messageFormat("\(error)")
+        }
     }
 }
 

@@ -70,8 +70,23 @@ final class RepeatedSends {
         }
     }
 
+    /// A recurring job that is stored twice would duplicate every delivery.
+    private func findJob(for key: ShortString, with cursor: JobCursor, completion: @escaping (Bool) -> Void) {
+        cursor.next { [self] step in
+            guard case .page(let jobs) = step else { return completion(false) }
+            if jobs.contains(where: { $0.routingKey == key }) { return completion(true) }
+            findJob(for: key, with: cursor, completion: completion)
+        }
+    }
+
     /// Reports whether the message is stored. If only some of a topic's queues have it, stores it in the others.
     private func lookUp(_ publish: JmsPublish, completion: @escaping (Bool) -> Void) {
+        if publish.isRecurring, let exchange = connection.virtualHost.exchanges[publish.publication.exchange] {
+            var filter = JobFilter()
+            filter.headers[JmsSchedule.jobIdProperty] = publish.message.jobId
+            let cursor = JobCursor(exchange, filter: filter, cancels: false, engine: engine)
+            return findJob(for: publish.publication.key, with: cursor, completion: completion)
+        }
         guard let id = publish.message.properties[.messageId], let route = try? connection.route(publish).route else {
             return completion(false)
         }

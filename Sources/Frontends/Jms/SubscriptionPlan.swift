@@ -22,6 +22,8 @@ struct SubscriptionPlan {
 
     private(set) var declarations: [QueueOperation] = []
     private(set) var sources: [Source] = []
+    /// The queue names with wildcards.
+    private(set) var patterns: [JmsDestination] = []
     /// A queue to delete when the consumer closes.
     private(set) var ownQueue: ShortString?
     private let info: ConsumerInfo
@@ -38,7 +40,11 @@ struct SubscriptionPlan {
         } catch {
             throw .invalidSelector("\(error)")
         }
-        let parts = try info.destination.parts()
+        let allParts = try info.destination.parts()
+        patterns = allParts.filter(\.isQueuePattern)
+        // Patterns have the limits of names.
+        for pattern in patterns { _ = try pattern.key() }
+        let parts = allParts.filter { !$0.isQueuePattern }
         for part in parts { declarations += try connection.declarations(for: part) }
         for queue in parts where !queue.isTopic { try addQueue(queue) }
         let topics = parts.filter(\.isTopic)
@@ -50,11 +56,28 @@ struct SubscriptionPlan {
     private mutating func addQueue(_ queue: JmsDestination) throws(JavaException) {
         let name = try queue.key()
         if let binding = JmsNames.virtualTopicBinding(of: name) { declarations.append(.bind(binding)) }
+        addSource(queue, queue: name, arguments: queueArguments)
+    }
+
+    /// `number` must differ from those of the consumer's other sources.
+    func source(matching queue: ShortString, number: Int) -> Source {
+        Source(
+            destination: JmsDestination(.queue, name: queue.description),
+            subscription: Subscription(
+                queue: queue, tag: tag(number), needsAcknowledgements: true, isExclusive: false,
+                arguments: queueArguments))
+    }
+
+    private func tag(_ number: Int) -> ShortString {
+        ShortString("jms-\(info.consumer.session)-\(info.consumer.number)-\(number)".utf8)
+    }
+
+    private var queueArguments: FieldTable {
         var arguments: FieldTable = [info.isBrowser ? "x-browse" : "x-message-groups": .bool(true)]
         arguments["x-selector"] = selector.map { .text($0) }
         if info.isExclusive, !info.isBrowser { arguments["x-exclusive-standby"] = .bool(true) }
         if info.priority != 0 { arguments["x-priority"] = .long(Int(info.priority)) }
-        addSource(queue, queue: name, arguments: arguments)
+        return arguments
     }
 
     private mutating func addTopics(_ topics: [JmsDestination], for connection: JmsConnection) throws(JavaException) {
@@ -149,9 +172,9 @@ struct SubscriptionPlan {
     private mutating func addSource(
         _ destination: JmsDestination, queue: ShortString, isExclusive: Bool = false, arguments: FieldTable = [:]
     ) {
-        let tag = ShortString("jms-\(info.consumer.session)-\(info.consumer.number)-\(sources.count)".utf8)
         let subscription = Subscription(
-            queue: queue, tag: tag, needsAcknowledgements: true, isExclusive: isExclusive, arguments: arguments)
+            queue: queue, tag: tag(sources.count), needsAcknowledgements: true, isExclusive: isExclusive,
+            arguments: arguments)
         sources.append(Source(destination: destination, subscription: subscription))
     }
 }

@@ -70,7 +70,11 @@ final class DelayLogLeader {
 
     func enqueue(_ delayedBatch: DelayedBatch, completion: @escaping (DelayReply) -> Void) {
         guard delays.time.milliseconds < day.end.milliseconds + DelayLogLeader.acceptGraceMilliseconds else {
-            return completion(.refused)
+            // Refused successors go to another log, so a batch that is already here must not be refused.
+            return whenReady { [self] isReady in
+                guard isReady, intake.isEmpty else { return completion(.retry) }
+                completion(state.contains(delayedBatch) ? .done : .refused)
+            }
         }
         guard intake.count < 10_000,
             intake.reduce(0, { $0 + $1.batch.records.bytes.count }) < DelayLogLeader.maxIntakeBytes

@@ -116,10 +116,19 @@ final class DelayLogLeaders {
         }
     }
 
+    /// Such a log may repeat a release when it returns, and only `topic` can recognize the successors as duplicates.
+    private func hasOfflineLog(before topic: TopicView) -> Bool {
+        context.view.image.topics.values.contains { other in
+            other.name < topic.name && TopicName.day(ofDelayed: other.name) != nil
+                && other.partitions.values.contains { $0.leader == .none }
+        }
+    }
+
     /// Checks each partition from `partition` on, and deletes the topic if all are retired.
     private func deleteTopicIfRetired(_ id: Uuid, from partition: Int32) {
         guard let topic = context.view.topic(id) else { return }
         guard topic.image.partitions[partition] != nil else {
+            guard !hasOfflineLog(before: topic) else { return }
             let request = DeleteTopicsRequest {
                 $0.topics = [
                     .init {

@@ -138,6 +138,8 @@ package struct DelayLogState: Sendable {
         return batch
     }
 
+    func contains(_ delayedBatch: DelayedBatch) -> Bool { recentBatches.contains(delayedBatch) }
+
     /// Trims each window to its share of the budget if together they far exceed it.
     package mutating func limitWindows() {
         guard targets.values.reduce(0, { $0 + $1.window.count }) > 3 * windowBudget + 32 * targets.count else { return }

@@ -143,7 +143,7 @@ extension LoopDelays {
 
 extension DelayLogLeader {
     /// Limits per request and per log, because canceled offsets stay in memory until the day is over.
-    private static let maxCancelled = (perRequest: 100_000, total: 1_000_000)
+    static let maxCancelled = (perRequest: 100_000, total: 1_000_000)
 
     /// Pending records by topic ID, excluding deleted topics. AMQP exchanges are summed under the zero ID.
     var counts: [Uuid: Int] {

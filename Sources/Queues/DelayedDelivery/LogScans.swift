@@ -64,6 +64,8 @@ package enum DelayFilter: Sendable, Equatable {
 struct DueRecordSearch: LogScan {
     private(set) var queries: [DelayTarget: DueRecordQuery]
     private let filter: DelayFilter
+    /// A condition in addition to the filter.
+    var matches: (@Sendable (Record) -> Bool)?
     private var chunks: [DelayIndexChunk]
     private var isSorted = false
     let memoryBytes: Int
@@ -108,9 +110,15 @@ struct DueRecordSearch: LogScan {
         defer { queries[controlRecord.target] = query }
         let batch = try logged.readVerified(head)
         let filter = filter
+        let matches = matches
+        var reader = matches == nil ? nil : try? RecordReader(batch, maxDecompressedBytes: .max)
+        // Skip the header control record, as `forEachEntry` does.
+        _ = try? reader?.next()
         DelayLogBatch.forEachEntry(of: batch) { entry, record in
+            let decoded = try? reader?.next()
             guard entry.key > query.after, !query.cancelled.contains(entry) else { return }
             query.remaining -= 1
+            if let matches, entry.key > query.found.horizon || decoded.map(matches) != true { return }
             switch filter {
             case .key(let key) where record.keyAndValue(in: batch.bytes)?.key != key: break
             case .record(let id) where id.offset.rawValue != entry.key.offset: break

@@ -197,13 +197,13 @@ package final class LoopDelays {
     }
 
     /// The delay log partition, chosen by hashing the target, or nil if the day has no topic yet.
-    private func location(of target: DelayTarget, day: DueDay) -> DelayTarget? {
+    func location(of target: DelayTarget, day: DueDay) -> DelayTarget? {
         guard let topic = context.view.topic(day.topic), !topic.image.partitions.isEmpty else { return nil }
         let number = Int(target.id.low % 1_000_003) + Int(max(0, target.partition))
         return DelayTarget(topic.id, partition: Int32(clamping: number % topic.image.partitions.count))
     }
 
-    private func createTopic(_ day: DueDay) {
+    func createTopic(_ day: DueDay) {
         guard daysBeingCreated.insert(day).inserted else { return }
         let request = CoordinatorTopic.delayed(day.topic).makeCreateRequest(
             context.node.configuration, brokers: context.view.image.brokers.count)

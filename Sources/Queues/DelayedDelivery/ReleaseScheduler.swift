@@ -42,7 +42,9 @@ final class ReleaseScheduler {
     private var isFetchingProducerId = false
     /// Targets that use the wall clock because all their producers agreed with it. Other targets use the guarded clock
     /// (`LoopDelays.time`), which ignores wall-clock jumps.
-    private var wallClockTargets: Set<DelayTarget> = []
+    private(set) var wallClockTargets: Set<DelayTarget> = []
+    /// Targets that get no new release because of a `JobSearch`.
+    var pausedTargets: Set<DelayTarget> = []
 
     init(_ log: DelayLogLeader) { self.log = log }
 
@@ -78,7 +80,7 @@ final class ReleaseScheduler {
         if wall.milliseconds - guarded.milliseconds <= ReleaseScheduler.maxSkewMs { wallClockTargets = [] }
         var due = [(first: DueKey, target: DelayTarget, now: Timestamp)]()
         var wait = Int64.max
-        for (id, target) in log.state.targets where target.release == nil {
+        for (id, target) in log.state.targets where target.release == nil && !pausedTargets.contains(id) {
             guard let first = target.window.first?.key else { continue }
             let now = wallClockTargets.contains(id) ? wall : guarded
             if first.due <= now.milliseconds {

@@ -7,7 +7,7 @@ from amqp_fixtures import connect, declare, drain, make_amqp  # noqa: F401
 from command_line import martlet
 from harness import until
 from jms_fixtures import jms, make_jms  # noqa: F401
-from openwire_client import Ack, Refused, logged_in, queue, throwable, topic
+from openwire_client import Ack, logged_in, queue, throwable, topic
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
@@ -64,12 +64,10 @@ def test_new_groups_go_to_the_consumer_with_the_fewest(jms):
     assert [idle.receive().text for _ in range(2)] == ["c", "d"]
 
 
-def test_a_scheduled_message_has_a_job_id_and_cannot_be_removed(jms):
+def test_a_scheduled_message_has_a_job_id(jms):
     client = logged_in(jms.jms_port).subscribe("jobs")
     client.send("jobs", "a", properties={"AMQ_SCHEDULED_DELAY": 1})
     assert client.receive().properties["scheduledJobId"]
-    with pytest.raises(Refused, match="scheduled messages"):
-        client.send(topic("ActiveMQ.Scheduler.Management"), properties={"AMQ_SCHEDULER_ACTION": "REMOVEALL"})
 
 
 def test_a_dead_letter_has_its_original_expiration(jms):

@@ -13,7 +13,7 @@ from tls_fixtures import PASSWORD, certificates  # noqa: F401
 
 pytestmark = [pytest.mark.release, pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")]
 
-COMMON_SUITES = ["EverydayJobs", "DeliveryJobs", "MessageJobs", "DestinationJobs"]
+COMMON_SUITES = ["EverydayJobs", "DeliveryJobs", "MessageJobs", "DestinationJobs", "WildcardJobs", "SchedulerJobs"]
 TRANSPORTS = pytest.mark.parametrize(
     ("transport", "suites"), [("{}", COMMON_SUITES), ("failover:({})", [*COMMON_SUITES, "ReconnectJobs"])], ids=["tcp", "failover"])
 

@@ -1,13 +1,15 @@
 """JMS clients on a three-node cluster, beside AMQP and Kafka clients and while brokers are killed."""
 import os
 import subprocess
+import time
 
 import pika
 import pytest
 from amqp_cluster_fixtures import AmqpCluster
 from harness import IS_PRODUCTION_BUILD, free_port
 from java_programs import java_command
-from jms_fixtures import PROGRAMS, run_jobs
+from jms_fixtures import PROGRAMS, manage_scheduler, run_jobs, scheduled, take_all
+from openwire_client import logged_in
 from quorum_fixtures import SHORT_SESSION
 
 pytestmark = [pytest.mark.release, pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")]
@@ -69,3 +71,30 @@ def test_transacted_listeners_lose_no_number_while_each_broker_is_killed(cluster
             expect(f"{NUMBERS} arrived")
         finally:
             mover.kill()
+
+
+def test_recurring_jobs_neither_end_nor_multiply_while_each_broker_is_killed(cluster):
+    def client(index):
+        return logged_in(int(cluster.urls[index % 3].rpartition(":")[2]))
+
+    def number(delivery):
+        """The first delivery keeps the sender's message ID."""
+        return int.from_bytes(delivery.message_id[-16:-8], "big") if b"martlet-job" in delivery.message_id else 0
+
+    started_at = time.monotonic()
+    client(0).send("ticks.a", "tick", properties={"AMQ_SCHEDULED_PERIOD": 200, "AMQ_SCHEDULED_REPEAT": -1})
+    for index, node in enumerate(cluster.nodes):
+        cluster.settle()
+        watcher = client(index + 1).subscribe("ticks.*", prefetch=10_000)
+        watcher.receive()
+        node.kill()
+        due_count = (time.monotonic() - started_at) / 0.2
+        while number(watcher.receive()) < due_count:
+            pass
+        watcher.unsubscribe()
+        cluster.restart_stopped_nodes()
+    assert [scheduled(client(index)) for index in range(3)] == [["tick"]] * 3
+    manage_scheduler(client(1), "REMOVEALL")
+    assert scheduled(client(2)) == []
+    numbers = sorted(map(number, take_all(client(0), "ticks.a")))
+    assert len(numbers) > 3 and numbers == list(range(len(numbers)))

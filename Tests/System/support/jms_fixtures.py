@@ -5,6 +5,7 @@ import re
 import pytest
 from harness import ROOT, free_port, until
 from java_programs import QUICK_START, run_java
+from openwire_client import NULL, queue, topic
 
 PROGRAMS = ROOT / "Tests/System/jms/java"
 
@@ -39,3 +40,27 @@ def run_jobs(suites, *urls, **properties):
     count = int(re.search(r"^(\d+) passed, 0 failed$", output, re.MULTILINE)[1])
     assert count > 0
     return count
+
+
+def manage_scheduler(client, action, reply_to=NULL, **properties):
+    client.send(topic("ActiveMQ.Scheduler.Management"), reply_to=reply_to,
+                properties={"AMQ_SCHEDULER_ACTION": action, **properties})
+
+
+def take_all(client, name):
+    """Consumes the messages that the queue has now."""
+    client.send(name, "end")
+    client.subscribe(name, prefetch=10_000)
+    deliveries = []
+    while not deliveries or deliveries[-1].text != "end":
+        deliveries.append(client.receive())
+        client.acknowledge(deliveries[-1])
+    client.unsubscribe()
+    client.deliveries.clear()
+    return deliveries[:-1]
+
+
+def scheduled(client, **properties):
+    """Returns the sorted texts of the scheduled messages."""
+    manage_scheduler(client, "BROWSE", queue("jobs-browsed"), **properties)
+    return sorted(delivery.text for delivery in take_all(client, "jobs-browsed"))

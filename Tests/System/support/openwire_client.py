@@ -316,11 +316,14 @@ class Client:
             FALSE, FALSE, NULL, int64(0), int64(0), FALSE, needs_response=needs_response)  # Fields that only brokers set.
 
     def subscribe(self, name, selector=None, prefetch=100):
+        self.await_response(self.post_subscription(name, selector, prefetch))
+        return self
+
+    def post_subscription(self, name, selector=None, prefetch=100):
         self.consumer = nested(Type.CONSUMER_ID, self.name, int64(1), int64(next(self.numbers)))
-        self.request(
+        return self.post(
             Type.CONSUMER_INFO, self.consumer, FALSE, destination(name), int32(prefetch), int32(0), TRUE, string(selector),
             NULL, NULL, FALSE * 3, b"\0", NULL, NULL, FALSE * 3, NULL)  # No subscription name, and default options.
-        return self
 
     def unsubscribe(self, last_delivered=-2):
         """Closes the newest consumer."""

@@ -218,6 +218,7 @@ package struct DefinitionTable: Sendable {
     ) rethrows -> Exchange? {
         // Take the exchange out of the table, or each change would copy part of its index.
         guard var source = self[host: vhost].exchanges.removeValue(forKey: binding.source) else { return nil }
+        self[host: vhost].bindingsRevision += 1
         let before = source.indexBytes
         defer {
             memoryBytes += source.indexBytes - before

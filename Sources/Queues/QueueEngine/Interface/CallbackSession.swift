@@ -49,6 +49,8 @@ package final class CallbackSession {
         self.init(id: 1 << 63 | UInt64(engine.nextSerial()), options: options, engine: engine)
     }
 
+    package var channelCount: Int { channels.count }
+
     /// Channel numbers are reused as late as possible, so that a closed channel's events cannot reach its successor.
     package func openChannel() -> CallbackChannel {
         precondition(channels.count < UInt16.max, "the caller must limit the number of channels")

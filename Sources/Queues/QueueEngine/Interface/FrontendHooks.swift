@@ -29,6 +29,20 @@ package enum SelectorSubject {
     case published(Properties, key: ShortString)
 }
 
+/// One delivery of a recurring job.
+package struct Occurrence {
+    let message: Message
+    let due: Timestamp
+    /// The due time if the previous occurrence was delivered on time. It must not depend on a clock.
+    let earliestDue: Timestamp
+
+    package init(_ message: Message, due: Timestamp, earliestDue: Timestamp) {
+        self.message = message
+        self.due = due
+        self.earliestDue = earliestDue
+    }
+}
+
 /// Rules that one front end defines, but that apply to the clients of all.
 package protocol QueueConventions: Sendable {
     /// The value of a selector field that is not stored in the message, or nil if the field is stored. `subject` may
@@ -37,4 +51,8 @@ package protocol QueueConventions: Sendable {
 
     /// The binding that a new queue in the default virtual host gets because of its name.
     func implicitBinding(ofQueue name: ShortString) -> BindingDeclaration?
+
+    /// The successor of a scheduler exchange's message that is being delivered. Whether there is one must not depend on
+    /// `now`.
+    func occurrence(after message: Message, now: Timestamp) -> Occurrence?
 }

@@ -19,6 +19,7 @@ import Records
 final class DelayedFanout {
     /// Shared by the attempts of one release, so that a retry skips the queues that have their copy.
     final class Progress {
+        /// Also holds each `SuccessorMark`.
         var servedDurableQueues: Set<Uuid> = []
         fileprivate var servedTemporaryQueues: Set<Uuid> = []
         /// The indices of the messages that served temporary queues had no memory for.
@@ -130,6 +131,7 @@ final class DelayedFanout {
                 reader = nil
                 return
             }
+            guard record.header(SuccessorWriter.forwardHeader) == nil else { continue }
             let message = Message.of(record, in: "")
             let queues = queues(
                 for: message, routingHeader: record.header(DelayedMessages.headerName) ?? .empty, steps: &work)

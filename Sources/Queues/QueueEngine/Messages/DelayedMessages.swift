@@ -199,12 +199,14 @@ final class DelayedMessages {
         progress.servedDurableQueues.formUnion(release.servedQueues)
         unfinishedReleases[id] = progress
         scheduleSweep()
-        let fanout = DelayedFanout(release.batch, exchangeId: release.exchangeId, progress: progress, engine: engine) {
-            [self] reply in
-            if reply == .done { unfinishedReleases[id] = nil }
-            completion(reply, progress.servedDurableQueues)
+        // Successors come first, so that a job can be canceled while its queue is full.
+        SuccessorWriter.store(for: release, progress: progress, engine: engine) { [self, engine] areStored in
+            DelayedFanout(release.batch, exchangeId: release.exchangeId, progress: progress, engine: engine) {
+                [self] reply in
+                if reply == .done, areStored { unfinishedReleases[id] = nil }
+                completion(areStored ? reply : .retry, progress.servedDurableQueues)
+            }.scheduleStep()
         }
-        fanout.scheduleStep()
     }
 
     private func scheduleSweep() {

@@ -10,6 +10,7 @@
 //     node          true                      resources, listeners and connection totals
 //     requester     vhost and name            whether a channel has that direct reply-to address
 //     close         name, user and reason     closes matching connections
+//     jobs          see `JobCursor`           lists or cancels scheduled messages; must be the only key
 //
 // Front ends can add keys; see `LoopFrontend`.
 //
@@ -28,7 +29,7 @@ import ReplicaManagement
 
 package final class ClusterQueries {
     /// Brokers that do not respond within this time are omitted from the result.
-    private static let timeout = Duration.seconds(2)
+    package static let timeout = Duration.seconds(2)
 
     private struct PendingQuery {
         var pendingBrokers: Set<NodeId>
@@ -52,12 +53,13 @@ package final class ClusterQueries {
 
     /// Never calls back synchronously. `onTimeout` receives the other brokers that did not respond.
     package func send(
-        _ query: FieldTable, of nodes: [NodeId], onTimeout: ((Set<NodeId>) -> Void)? = nil,
+        _ query: FieldTable, of nodes: [NodeId], within timeout: Duration = ClusterQueries.timeout,
+        onTimeout: ((Set<NodeId>) -> Void)? = nil,
         completion: @escaping ([FieldTable]) -> Void
     ) {
         let number = engine.nextSerial()
         let targets = nodes.filter(engine.peers.canSend)
-        let timer = engine.after(targets.isEmpty ? .zero : ClusterQueries.timeout) { [self] in finish(number) }
+        let timer = engine.after(targets.isEmpty ? .zero : timeout) { [self] in finish(number) }
         pending[number] = PendingQuery(
             pendingBrokers: Set(targets), timer: timer, onTimeout: onTimeout, completion: completion)
         for node in targets { engine.peers.send(.query(number: number, query), to: node) }

@@ -38,6 +38,7 @@ extension LoopEngine {
     /// Returns one section per key of `query`. "requester" checks whether a direct reply-to address still has its
     /// consumer, and "close" closes the matching connections.
     func report(_ query: FieldTable, completion: @escaping (FieldTable) -> Void) {
+        if let request = query["jobs"]?.table { return reportJobs(request, completion: completion) }
         gatherFromAllLoops({ $0.loopReport(query) }) { [self] parts in
             var report = FieldTable()
             for name in parts.first?.fields.map(\.name) ?? [] {

@@ -144,11 +144,15 @@ package struct Exchange: Sendable {
     var isBound: Bool { !byKey.isEmpty || !indexed.isEmpty || !weighted.isEmpty }
     package var bindings: [Binding] { byKey.values.flatMap(\.self) + Array(indexed.keys) + Array(weighted.keys) }
 
+    /// Whether this is a delayed exchange that only a front end publishes to. Its messages, called jobs, can recur, and
+    /// can wait longer than RabbitMQ's 49 days.
+    var isScheduler: Bool { isDelayed && declaration.isInternal }
+
     /// The message's delay on this exchange in milliseconds, or nil if it is routed immediately.
     func delay(of properties: Properties) -> Int? {
         guard isDelayed, let value = properties.header(Exchange.delayHeader.description) else { return nil }
         return (value.number ?? value.string.flatMap { Int($0) }).flatMap {
-            (1...Int(UInt32.max)).contains($0) ? $0 : nil
+            (1...(isScheduler ? Message.maxTtlMilliseconds : Int(UInt32.max))).contains($0) ? $0 : nil
         }
     }
 

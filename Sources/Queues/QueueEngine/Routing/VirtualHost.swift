@@ -48,7 +48,9 @@ package struct VirtualHost: Sendable {
     /// The `x-queue-type` of queues that are declared without one; nil for `classic`.
     var defaultQueueType: FieldValue?
     /// Incremented whenever permissions change.
-    var permissionsRevision = 0
+    package internal(set) var permissionsRevision = 0
+    /// Incremented whenever bindings change.
+    package internal(set) var bindingsRevision = 0
 
     package init(_ name: ShortString) {
         self.name = name

@@ -23,11 +23,7 @@ class RefusalJobs extends Assertions implements JobRunner.Suite {
                 connection.close();
             }
         });
-        refuses(jobs, "a queue wildcard *", "wildcard", job -> job.consumer(job.session.createQueue(job.name + ".*")));
-        refuses(jobs, "a queue wildcard >", "wildcard", job -> job.consumer(job.session.createQueue(job.name + ".>")));
-        refuses(jobs, "a cron schedule", "cron", job -> job.send(job.queue, "a", "AMQ_SCHEDULED_CRON", "0 * * * *"));
-        refuses(jobs, "a repeated schedule", "repeated", job ->
-            job.send(job.queue, "a", "AMQ_SCHEDULED_PERIOD", 1000L, "AMQ_SCHEDULED_REPEAT", 3));
+        refuses(jobs, "a send to a queue wildcard", "wildcard", job -> job.send(job.session.createQueue(job.name + ".*"), "a"));
         refuses(jobs, "a retroactive consumer", "retroactive", job ->
             job.consumer(job.session.createTopic(job.name + "?consumer.retroactive=true")));
         refuses(jobs, "other advisories", "advisor", job -> job.consumer(job.session.createTopic("ActiveMQ.Advisory.Connection")));

@@ -13,6 +13,7 @@ import ShareGroups
 private struct NoConventions: QueueConventions {
     func derivedValue(of field: SelectorName.Field, in subject: () -> SelectorSubject) -> SelectorValue? { nil }
     func implicitBinding(ofQueue name: ShortString) -> BindingDeclaration? { nil }
+    func occurrence(after message: Message, now: Timestamp) -> Occurrence? { nil }
 }
 
 /// Behaves like a durable store: `failOver` keeps the messages, and only those acknowledgements that were persisted.

@@ -1,0 +1,136 @@
+// One attempt to store the next occurrences of the recurring jobs in a release. The release is retried until they are
+// stored, also by a new leader, so no job ends early.
+//
+// No job is stored twice either, because every attempt offers the same batches to the same delay logs, which deduplicate
+// them. The batches are grouped by `Occurrence.earliestDue`, which depends on no clock, and take their producer ID and
+// sequence numbers from the release. A batch moves on to the next day only if a log that has closed does not have it.
+//
+// After downtime, an occurrence can be due later than its batch's day. Its record then has the header `amqp-forward`, with
+// the due time in decimal, and its release only stores it again.
+//
+// Owner: the engine's event loop.
+
+import AmqpEncoding
+import Basics
+import Bytes
+import DataPath
+import DelayedDelivery
+import Records
+
+final class SuccessorWriter {
+    static let forwardHeader = "amqp-forward"
+    private static let recordsPerStep = 100
+
+    private struct Group {
+        let day: DueDay
+        let sequence: Int32
+        var successors: [(occurrence: Occurrence, routingHeader: ByteSlice)] = []
+    }
+
+    private let engine: LoopEngine
+    private let release: ExchangeRelease
+    private let progress: DelayedFanout.Progress
+    private let now: Timestamp
+    private let completion: (Bool) -> Void
+    private var reader: RecordReader?
+    /// In the order of their sequence numbers, in which a delay log must receive them.
+    private var groups: [Group] = []
+
+    /// `completion` receives whether all successors are stored.
+    static func store(
+        for release: ExchangeRelease, progress: DelayedFanout.Progress, engine: LoopEngine,
+        completion: @escaping (Bool) -> Void
+    ) {
+        guard !progress.servedDurableQueues.contains(SuccessorMark.all), isForScheduler(release, in: engine.table)
+        else { return completion(true) }
+        let writer = SuccessorWriter(release, progress: progress, engine: engine, completion: completion)
+        engine.delays.steps.add(writer.readRecords)
+    }
+
+    /// False if the exchange has been deleted, which ends its jobs.
+    private static func isForScheduler(_ release: ExchangeRelease, in table: DefinitionTable) -> Bool {
+        var records = try? RecordReader(release.batch, maxDecompressedBytes: .max)
+        var names = FieldReader((try? records?.next())?.header(DelayedMessages.headerName) ?? .empty)
+        guard let host = try? names.shortString(), let name = try? names.shortString(),
+            let exchange = table.hosts[host]?.exchanges[name]
+        else { return false }
+        return exchange.id == release.exchangeId && exchange.isScheduler
+    }
+
+    private init(
+        _ release: ExchangeRelease, progress: DelayedFanout.Progress, engine: LoopEngine,
+        completion: @escaping (Bool) -> Void
+    ) {
+        self.release = release
+        self.progress = progress
+        self.engine = engine
+        self.completion = completion
+        now = engine.delays.time(forExchange: release.exchangeId)
+        reader = try? RecordReader(release.batch, maxDecompressedBytes: .max)
+    }
+
+    private func readRecords() {
+        for _ in 0..<SuccessorWriter.recordsPerStep {
+            guard let record = try? reader?.next() else { return storeNextGroup() }
+            guard let occurrence = successor(of: record) else { continue }
+            let day = DueDay(of: occurrence.earliestDue)
+            let index = groups.firstIndex { $0.day == day } ?? groups.count
+            if index == groups.count {
+                let sequence = BatchHeader.sequence(release.batch.header.baseSequence, advancedBy: record.offsetDelta)
+                groups.append(Group(day: day, sequence: sequence))
+            }
+            groups[index].successors.append((occurrence, record.header(DelayedMessages.headerName) ?? .empty))
+        }
+        engine.delays.steps.add(readRecords)
+    }
+
+    private func successor(of record: Record) -> Occurrence? {
+        let message = Message.of(record, in: "")
+        guard let time = record.header(SuccessorWriter.forwardHeader).flatMap({ Int64($0.string) }) else {
+            return engine.conventions.occurrence(after: message, now: now)
+        }
+        return Occurrence(message, due: Timestamp(milliseconds: time), earliestDue: Timestamp(milliseconds: time))
+    }
+
+    private func storeNextGroup() {
+        groups.removeAll { progress.servedDurableQueues.contains(SuccessorMark.day($0.day)) }
+        if let group = groups.first { return store(group, from: group.day) }
+        progress.servedDurableQueues.insert(SuccessorMark.all)
+        completion(true)
+    }
+
+    private func store(_ group: Group, from firstDay: DueDay) {
+        var day = firstDay
+        while engine.delays.isDeleted(day) { day = DueDay(of: day.end) }
+        engine.delays.store(successors: batch(of: group, for: day)) { [self, day] reply in
+            switch reply {
+            case .done:
+                progress.servedDurableQueues.insert(SuccessorMark.day(group.day))
+                storeNextGroup()
+            case .refused: store(group, from: DueDay(of: day.end))
+            case .retry, .unknown: completion(false)
+            }
+        }
+    }
+
+    private func batch(of group: Group, for day: DueDay) -> DelayedBatch {
+        var builder = RecordBatchBuilder(
+            capacity: group.successors.reduce(0) { $0 + $1.occurrence.message.memoryBytes })
+        builder.producerId = release.batch.header.producerId
+        builder.producerEpoch = 0
+        builder.baseSequence = group.sequence
+        for (occurrence, routingHeader) in group.successors {
+            var headers = [RecordHeader(key: DelayedMessages.headerName, value: routingHeader)]
+            var due = occurrence.due
+            if due >= day.end {
+                headers.append(
+                    RecordHeader(key: SuccessorWriter.forwardHeader, value: ByteSlice("\(due.milliseconds)".utf8)))
+                due = occurrence.earliestDue
+            }
+            Message.append([occurrence.message], to: &builder, at: max(due, day.start), adding: headers)
+        }
+        return DelayedBatch(
+            builder.finishUncompressed(), for: DelayTarget(exchange: release.exchangeId),
+            metadataOffset: release.metadataOffset, sentAt: now)
+    }
+}

@@ -1,0 +1,139 @@
+"""Schedules and queue wildcards with restarts, permissions and bad input. The Java jobs cover their ordinary use."""
+import subprocess
+import time
+
+import pytest
+from amqp_fixtures import connect, count, make_amqp  # noqa: F401
+from harness import ROOT, free_port, until
+from jms_fixtures import jms, make_jms, manage_scheduler, scheduled, take_all  # noqa: F401
+from management import Api
+from openwire_client import Client, Refused, Type, logged_in, negotiated, topic
+
+pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
+
+HOUR = 3600
+LATER = {"AMQ_SCHEDULED_DELAY": HOUR * 1000}
+ENDLESS = {"AMQ_SCHEDULED_PERIOD": 100, "AMQ_SCHEDULED_REPEAT": -1}
+
+
+def test_cron_jobs_catch_up_once_after_downtime_and_continue(make_jms, tmp_path):
+    source, library = ROOT / "Tests/System/support/shifted_clock.c", tmp_path / "shifted_clock.so"
+    subprocess.run(["gcc", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library, source], check=True)
+    # In the past, because the broker distrusts a clock that is far ahead of its files' modification times.
+    midnight = (int(time.time()) // (24 * HOUR) - 1) * 24 * HOUR
+
+    def clock(hours):
+        return {"LD_PRELOAD": str(library), "CLOCK_SHIFT": str(int(midnight + hours * HOUR - time.time()))}
+
+    def restart(hours, expected):
+        broker.kill()
+        broker.environment |= clock(hours)
+        broker.start()
+        channel = connect(broker).channel()
+        until(lambda: count(channel, "jobs") >= expected)
+        return logged_in(broker.jms_port)
+
+    def due_at(hours):
+        start = (midnight + hours * HOUR) * 1000
+        return scheduled(client, ACTION_START_TIME=start, ACTION_END_TIME=start + 1000)
+
+    broker = make_jms(environment=clock(-1.5))
+    client = logged_in(broker.jms_port)
+    weekday = time.strftime("%w", time.gmtime(midnight - 1))
+    client.send("jobs", "hourly", properties={"AMQ_SCHEDULED_CRON": "0 * * * *"})
+    client.send("jobs", "weekly", properties={"AMQ_SCHEDULED_CRON": f"0,30 23 * * {weekday}"})
+    client.send("jobs", "series", properties={
+        "AMQ_SCHEDULED_CRON": "0 6 * * *", "AMQ_SCHEDULED_PERIOD": 10, "AMQ_SCHEDULED_REPEAT": 2})
+    # The first day's delay log has closed by then. The second kill usually precedes the record that the release is complete.
+    restart(5.5, expected=2)
+    client = restart(5.9997, expected=6)
+    assert scheduled(client) == ["hourly", "series", "weekly"]
+    assert [due_at(7), due_at(30), due_at(7 * 24 - 1)] == [["hourly"], ["series"], ["weekly"]]
+    assert sorted(delivery.text for delivery in take_all(client, "jobs")) == ["hourly"] * 2 + ["series"] * 3 + ["weekly"]
+
+
+def test_running_jobs_can_be_removed_even_if_their_queue_is_full(jms):
+    client = logged_in(jms.jms_port)
+    client.send("jobs", "rapid", properties={"AMQ_SCHEDULED_PERIOD": 1, "AMQ_SCHEDULED_REPEAT": 1000})
+    job_id = logged_in(jms.jms_port).subscribe("jobs").receive().properties["scheduledJobId"]
+    manage_scheduler(client, "REMOVE", scheduledJobId=job_id)
+    assert scheduled(client) == []
+    connect(jms).channel().queue_declare("full", durable=True, arguments={"x-max-length": 1, "x-overflow": "reject-publish"})
+    client.send("full", "first")
+    client.send("full", "stuck", properties=ENDLESS | {"AMQ_SCHEDULED_DELAY": 1, "AMQ_SCHEDULED_PERIOD": HOUR * 1000})
+    until(lambda: scheduled(client, ACTION_START_TIME=int(time.time() + HOUR / 2) * 1000) == ["stuck"])
+    manage_scheduler(client, "REMOVEALL")
+    assert scheduled(client) == []
+
+
+def test_a_browse_of_several_pages_follows_asynchronous_sends(jms):
+    client = logged_in(jms.jms_port)
+    texts = [letter * 600_000 for letter in "abc"] + [str(number) for number in range(1010)]
+    for text in texts:
+        client.post_message("jobs", text, properties=LATER, is_persistent=False, needs_response=False)
+    assert scheduled(client) == sorted(texts)
+
+
+def test_a_recurring_job_that_failover_sends_again_is_stored_once(jms):
+    first = logged_in(jms.jms_port)
+    first.send("jobs", "only once", properties=ENDLESS | LATER, sequence=1)
+    second = Client(jms.jms_port, first.name)
+    second.negotiate()
+    second.log_in(is_reconnect=True).send("jobs", "only once", properties=ENDLESS | LATER, sequence=1)
+    assert sum(file.read_bytes().count(b"only once") for file in jms.directory.glob("__delayed-*/*.log")) == 1
+
+
+def test_invalid_schedules_and_requests_are_refused(jms):
+    client = logged_in(jms.jms_port)
+    for fields in [{"CRON": "0 0 31 2 *"}, {"CRON": 5}, {"DELAY": 2**63 - 1}, {"PERIOD": -1}, {"PERIOD": 1, "REPEAT": -1}]:
+        with pytest.raises(Refused, match="MessageFormatException"):
+            client.send("jobs", properties={f"AMQ_SCHEDULED_{name}": value for name, value in fields.items()})
+    client.send("jobs", "kept", properties=LATER)
+    for action, properties in [("PURGE", {}), ("REMOVE", {}), ("BROWSE", {}), ("REMOVEALL", {"ACTION_END_TIME": "noon"})]:
+        with pytest.raises(Refused):
+            manage_scheduler(client, action, **properties)
+    assert scheduled(client, ACTION_START_TIME=2**63 - 1) == []
+    assert scheduled(client) == ["kept"]
+
+
+def test_users_see_only_what_they_may_read(make_jms):
+    api = Api(free_port())
+    broker = make_jms(f"martlet.management.listener=http://127.0.0.1:{api.port}")
+    api("PUT", "users/carol", {"password": "carol", "tags": ""})
+    api("PUT", "permissions/%2f/carol", {"configure": "^j", "write": ".*", "read": "^j"})
+    api("PUT", "vhosts/other", {})
+    api("PUT", "queues/other/jobs.elsewhere", {"durable": True})
+    guest, carol = logged_in(broker.jms_port), negotiated(broker.jms_port).log_in("carol", "carol")
+    for name in ("payroll.eu", "jobs.eu"):
+        guest.send(name, name)
+        guest.send(name, name, properties=LATER)
+    guest.send(topic("news"), "news", properties=LATER)
+
+    assert scheduled(carol) == ["jobs.eu"]
+    manage_scheduler(carol, "REMOVEALL")
+    assert scheduled(guest) == ["news", "payroll.eu"]
+
+    lister = negotiated(broker.jms_port).log_in("carol", "carol")
+    lister.post_subscription(topic("ActiveMQ.Advisory.Queue"))
+    while lister.read_frame()[0] != Type.RESPONSE:
+        pass
+    assert [name in lister.received for name in (b"jobs.eu", b"payroll", b"elsewhere")] == [True, False, False]
+
+    assert carol.subscribe("*.*").receive().text == "jobs.eu"
+    assert count(connect(broker).channel(), "payroll.eu") == 1
+    api("PUT", "permissions/%2f/carol", {"configure": "^j", "write": ".*", "read": ".*"})
+    assert carol.receive().text == "payroll.eu"
+
+
+def test_a_wildcard_consumer_outlives_queues_that_refuse_it_or_are_deleted(jms):
+    channel = connect(jms).channel()
+    channel.queue_declare("jobs.taken", durable=True)
+    channel.basic_consume("jobs.taken", print, exclusive=True)
+    client = logged_in(jms.jms_port).subscribe("jobs.>")
+    for text in "ab":
+        client.send("jobs.eu", text)
+        delivery = client.receive()
+        assert delivery.text == text
+        channel.queue_delete("jobs.eu")
+        client.begin().acknowledge(delivery)
+        client.commit()
