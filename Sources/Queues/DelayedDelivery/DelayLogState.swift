@@ -241,7 +241,7 @@ package struct DelayLogState: Sendable {
 }
 
 extension TargetState {
-    fileprivate func undecidedCommit(at offset: Int64) -> CommitId? {
+    func undecidedCommit(at offset: Int64) -> CommitId? {
         undecided.first { $0.value.contains { $0.contains(offset) } }?.key
     }
 

@@ -117,11 +117,12 @@ private final class RunningJobSearch {
         if search.action == .list { resumeReleases() }
         log.runScan(scan) { [self] result in
             guard let found = result?.queries[search.target]?.found else { return finish(.retry) }
-            guard found.count > 0 else { return finish(.page(nil, next: nil)) }
-            let next = found.horizon < search.last ? found.horizon : nil
+            let next = found.count > 0 && found.horizon < search.last ? found.horizon : nil
+            let entries = found.entries.filter { target.undecidedCommit(at: $0.key.offset) == nil }
+            guard !entries.isEmpty else { return finish(.page(nil, next: next)) }
             switch search.action {
-            case .list: read(found.entries, next: next)
-            case .cancel: cancel(found.entries, next: next)
+            case .list: read(entries, next: next)
+            case .cancel: cancel(entries, next: next)
             }
         }
     }

@@ -267,6 +267,7 @@ final class SharePartitionLeader {
         self.window = window
         applyGroupSettings()
         withholdPreparedMessages()
+        retention?.awaitUnackedMessages()
         self.window.invalidateExpiries()
         state = .active
         waitingSince = nil

@@ -68,6 +68,20 @@ def test_management_api_on_any_broker_covers_the_whole_cluster(cluster):
     assert "managed" in [queue["name"] for queue in critical["queues"]]
 
 
+def test_a_length_limit_spares_unacked_messages_after_a_leader_change(cluster):
+    martlet(cluster.servers, "queue", "create", "spared", "--max-records", "2")
+    leader, other, _ = cluster.declare("spared")
+    channel = cluster.channel(other)
+    channel.basic_publish("", "spared", "held")
+    tag = channel.basic_get("spared")[0].delivery_tag
+    for body in ("second", "third"):
+        channel.basic_publish("", "spared", body)
+    stop(leader)
+    assert [channel.basic_get("spared", auto_ack=True)[2] for _ in range(2)] == [b"second", b"third"]
+    channel.basic_reject(tag)
+    assert channel.basic_get("spared", auto_ack=True)[2] == b"held"
+
+
 def kill(node):
     node.kill()
 

@@ -197,6 +197,26 @@ def test_a_commit_waits_for_the_disks_of_all_its_queues(make_jms, make_worker, s
     assert [count(channel, name) for name in names] == [0] * 4
 
 
+def test_a_commit_that_fits_the_disk_only_in_part_writes_nothing(make_jms, small_disk):
+    broker = make_jms(f"log.dirs={small_disk / 'data'}", "martlet.disk.reserve.bytes=8388608", "transaction.state.log.num.partitions=1")
+    channel = connect(broker).channel()
+    channel.tx_select()
+    for number in range(8):
+        channel.queue_bind(declare(channel, f"target{number}"), "amq.fanout")
+    for _ in range(shutil.disk_usage(small_disk).free // 6 // 100_000):
+        channel.basic_publish("amq.fanout", "", bytes(100_000))
+    count(channel, "target0")
+    channel._impl.tx_commit()
+    channel.connection.process_data_events()
+    # These commits take longer than an attempt of the large one.
+    other = logged_in(broker.jms_port)
+    for _ in range(20):
+        other.begin().send("target0", "small")
+        other.send("target1", "small")
+        other.commit()
+    assert sum(path.stat().st_size for path in small_disk.glob("data/queue.target7-0/*.log")) == 0
+
+
 def limit_open_files(jms):
     resource.prlimit(jms.process.pid, resource.RLIMIT_NOFILE, (128, 128))
     # The controller learns of the new limit with the next heartbeat.

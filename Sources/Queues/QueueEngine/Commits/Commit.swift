@@ -35,6 +35,8 @@ package final class Commit {
 
     private static let pollInterval = Duration.milliseconds(20)
     private static let diskPollInterval = Duration.milliseconds(250)
+    /// The sends of each aborted attempt take disk space from other publishers.
+    private static let maxDiskFullAborts = 5
     /// The memory of a run's entry in one target of the plan.
     private static let bytesPerCopy = 16
 
@@ -55,6 +57,7 @@ package final class Commit {
     }
     private var unplannedSettlements: [Settlement]
     private var isRetry = false
+    private var diskFullAbortCount = 0
     /// Transient refusals are retried until then.
     private var deadline = Instant.distantFuture
     private var completion: ((Failure?) -> Void)?
@@ -199,7 +202,10 @@ package final class Commit {
             guard let id else { return handle(engine.commitIds.refusal) }
             let transaction = CommitTransaction(id, plan: plan, engine: engine)
             transaction.prepare { [self] refusal in
-                if let refusal { handle(refusal) } else { decide(transaction) }
+                guard let refusal else { return decide(transaction) }
+                if refusal == .diskFull { diskFullAbortCount += 1 }
+                let mayWait = diskFullAbortCount < Commit.maxDiskFullAborts
+                handle(mayWait ? refusal : .final(reason: "the disk of a queue keeps filling up"))
             }
         }
     }

@@ -13,6 +13,11 @@ import MetadataService
 import ReplicaManagement
 
 struct CommitChecks {
+    private struct LogDirectoryKey: Hashable {
+        let broker: NodeId
+        let id: Uuid?
+    }
+
     let plan: CommitPlan
     let engine: LoopEngine
 
@@ -34,7 +39,21 @@ struct CommitChecks {
         // Delay logs come first, because creating one takes long enough for a queue to fill up.
         gather(plan.delayLogs, operation: checkSpace) { refusals in
             if let refusal = refusals.worst { return completion(refusal) }
-            gather(asked, operation: checkCapacity) { completion($0.worst) }
+            gather(asked + sharedDiskDemands, operation: checkCapacity) { completion($0.worst) }
+        }
+    }
+
+    /// For each log directory that leads several targets, one of them with the bytes of all.
+    private var sharedDiskDemands: [CommitPlan.Target] {
+        let byDirectory = Dictionary(grouping: plan.durableTargets) { target in
+            engine.context.view.image.topics[target.queue.id]?.partitions[0].map {
+                LogDirectoryKey(broker: $0.leader, id: $0.directory(of: $0.leader))
+            }
+        }
+        return byDirectory.values.filter { $0.count > 1 }.sorted { $0[0].queue.id < $1[0].queue.id }.map { targets in
+            var total = CommitPlan.Target(queue: targets[0].queue)
+            total.demand.recordBytes = targets.reduce(0) { $0 + $1.demand.recordBytes }
+            return total
         }
     }
 

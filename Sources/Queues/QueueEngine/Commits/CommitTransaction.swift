@@ -124,7 +124,8 @@ final class CommitTransaction {
 
     /// The outcome is certain even if the coordinator cannot be reached, because only this object could commit.
     private func abort(after refusal: CommitRefusal, completion: @escaping (CommitRefusal?) -> Void) {
-        tellParticipants(isCommitted: false) { _ in }
+        tellSources(isCommitted: false) { _ in }
+        tellDelayLogs(isCommitted: false) { _ in }
         engine.send(CommitRequest(.abort, id)) { [self] status in
             if status == .aborted { engine.commitIds.reuse(after: id) }
             completion(refusal)
@@ -141,38 +142,40 @@ final class CommitTransaction {
 
     // MARK: After the decision
 
-    /// Calls back when consumers can see the messages, or waiting for that has timed out.
+    /// Calls back when clients can see the sent and scheduled messages, or waiting for that has timed out.
     func end(completion: @escaping () -> Void) {
-        var remaining = 2
-        let reuseAfterBoth = { [id, engine] in
-            remaining -= 1
-            if remaining == 0 { engine.commitIds.reuse(after: id) }
+        var unconfirmedCount = 2
+        let confirm = { [id, engine] (areStored: [Bool]) in
+            if !areStored.contains(false) { unconfirmedCount -= 1 }
+            if unconfirmedCount == 0 { engine.commitIds.reuse(after: id) }
         }
-        tellParticipants(isCommitted: true) { haveAllStored in if haveAllStored { reuseAfterBoth() } }
-        gather(plan.durableTargets) { [id, engine] target, done in
-            engine.proxy(of: target.queue).sendRequest(.awaitVisible(id), completion: done)
-        } completion: { (_: [QueueHandle.Reply]) in
-            reuseAfterBoth()
-            completion()
+        tellSources(isCommitted: true, completion: confirm)
+        tellDelayLogs(isCommitted: true) { [self] areStored in
+            gather(plan.durableTargets) { target, done in
+                engine.proxy(of: target.queue).sendRequest(.awaitVisible(id), completion: done)
+            } completion: { (_: [QueueHandle.Reply]) in
+                confirm(areStored)
+                completion()
+            }
         }
     }
 
-    /// Reports whether all sources and delay logs have stored the outcome.
-    private func tellParticipants(isCommitted: Bool, completion: @escaping (Bool) -> Void) {
-        var steps: [(@escaping (Bool) -> Void) -> Void] = []
-        for source in plan.sources {
-            steps.append { [id, engine] done in
-                engine.proxy(of: source.queue).sendRequest(.endCommit(id, isCommitted: isCommitted)) {
-                    if case .timedOut = $0 { done(false) } else { done(true) }
-                }
+    /// Like `tellDelayLogs`, reports for each participant whether it has stored the outcome.
+    private func tellSources(isCommitted: Bool, completion: @escaping ([Bool]) -> Void) {
+        gather(plan.sources) { source, done in
+            engine.proxy(of: source.queue).sendRequest(.endCommit(id, isCommitted: isCommitted)) {
+                if case .timedOut = $0 { done(false) } else { done(true) }
             }
+        } completion: {
+            completion($0)
         }
-        for log in plan.delayLogs {
-            steps.append { [id, engine] in
-                engine.delays.end(id, isCommitted: isCommitted, target: log.target, day: log.day, completion: $0)
-            }
+    }
+
+    private func tellDelayLogs(isCommitted: Bool, completion: @escaping ([Bool]) -> Void) {
+        gather(plan.delayLogs) { log, done in
+            engine.delays.end(id, isCommitted: isCommitted, target: log.target, day: log.day, completion: done)
+        } completion: { [engine] in
+            if !engine.isClosed { completion($0) }
         }
-        gather(
-            steps, operation: { $0($1) }, completion: { (areStored: [Bool]) in completion(!areStored.contains(false)) })
     }
 }

@@ -65,7 +65,7 @@ extension WorkQueue {
             drains.append((consumer, reply))
             return true
         case .checkCapacity(let demand) where !store.hasSpace(for: demand): reply.response.rejection = .diskFull
-        case .checkCapacity where !settings.mayRejectPublishes: break
+        case .checkCapacity(let demand) where !settings.mayRejectPublishes || demand.count == 0: break
         case .checkCapacity(let demand):
             guard let backlog = backlogForAdmission(of: demand.bodyBytes) else { return false }
             if !fits(demand, after: backlog) { reply.response.rejection = .full }

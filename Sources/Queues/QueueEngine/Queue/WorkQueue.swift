@@ -23,8 +23,6 @@ import Environment
 import ShareGroups
 
 package final class WorkQueue {
-    /// A broker that has not reattached by then is presumed dead.
-    private static let reattachTimeout = Duration.seconds(5)
     /// The estimated memory of one message in `unacked`, and of its range in the delivery state.
     static let bytesPerUnacked = 176
 
@@ -138,7 +136,7 @@ package final class WorkQueue {
         offeredEnd = store.end
         usage = UsageState(lastUse: moment.now)
         awaitedBrokers = Set(brokers)
-        reattachDeadline = moment.now + WorkQueue.reattachTimeout
+        reattachDeadline = moment.now + QueueCursor.reattachTimeout
         effects = brokers.sorted().map(Effect.requestReattach)
     }
 

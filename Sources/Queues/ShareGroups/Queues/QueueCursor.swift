@@ -57,6 +57,9 @@ package struct ShareConsumers: Sendable {
 }
 
 package final class QueueCursor {
+    /// How long a new leader waits for the brokers to report their unacked messages. It then presumes them dead.
+    package static let reattachTimeout = Duration.seconds(5)
+
     private let partition: SharePartitionLeader
     private var hasChanged = false
 

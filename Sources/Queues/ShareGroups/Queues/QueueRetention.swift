@@ -39,6 +39,7 @@ final class QueueRetention {
     private var lastDecoded: BacklogMeasurement.DecodedBatch?
     /// Set during a measurement on the thread pool, and for the pause after it.
     private var isMeasuring = false
+    private var isAwaitingUnacked = false
     private var isClosed = false
 
     init(_ partition: SharePartitionLeader) { self.partition = partition }
@@ -53,9 +54,25 @@ final class QueueRetention {
         measured = nil
     }
 
+    /// Call after loading. Unacked AMQP and JMS messages look like waiting ones until their brokers have reported them,
+    /// and must neither be dropped nor displace others.
+    func awaitUnackedMessages() {
+        guard queue.hasLimit, partition.checkpoint.deliveries?.highestEnd ?? 0 > partition.window.firstWaiting else {
+            return
+        }
+        isAwaitingUnacked = true
+        _ = partition.loop.schedule(at: now + QueueCursor.reattachTimeout) { [self, partition] in
+            isAwaitingUnacked = false
+            measured = nil
+            partition.update()
+        }
+    }
+
+    private var mayDrop: Bool { !queue.rejectsOnOverflow && !isAwaitingUnacked }
+
     /// Call after the share partition or the log has changed.
     func update() {
-        if !queue.rejectsOnOverflow, let maximum = queue.maxRecords { partition.dropOldest(keeping: maximum) }
+        if mayDrop, let maximum = queue.maxRecords { partition.dropOldest(keeping: maximum) }
         measure()
         partition.recordGapsEnd()
         if queue.isQueue { recordCompletion() }
@@ -85,7 +102,7 @@ final class QueueRetention {
 
     /// The byte limit beyond which the oldest records are dropped. Nil unless the backlog may exceed one.
     private var dropLimit: Int? {
-        guard !queue.rejectsOnOverflow, let limit = queue.maxBytes else { return nil }
+        guard mayDrop, let limit = queue.maxBytes else { return nil }
         return log.maxByteCount(from: Offset(partition.window.firstWaiting)) > limit ? limit : nil
     }
 
