@@ -8,6 +8,8 @@ package import Bytes
 package struct CommitId: Hashable, Comparable, Sendable {
     /// Clients cannot use transactional IDs with this prefix.
     static let prefix = "__martlet-commit-"
+    /// Sets a commit's producer ID apart from allocated ones, which have 40 bits, and from mirrored ones.
+    private static let producerFlag: Int64 = 1 << 62
 
     package let producerId: Int64
     /// Even. The markers have the next epoch, so that a delayed one cannot end the producer's next commit.
@@ -17,6 +19,13 @@ package struct CommitId: Hashable, Comparable, Sendable {
         self.producerId = producerId
         self.epoch = epoch
     }
+
+    /// The first commit of an allocated producer ID. The variant only changes which coordinator it hashes to.
+    package init(allocatedId: Int64, variant: UInt8) {
+        self.init(producerId: CommitId.producerFlag | Int64(variant) << 40 | allocatedId, epoch: 0)
+    }
+
+    package static func isCommitProducer(_ producerId: Int64) -> Bool { producerId >> 48 == producerFlag >> 48 }
 
     package var transactionalId: String { CommitId.prefix + String(producerId) }
 

@@ -156,7 +156,9 @@ final class MarkerSender {
             let code = results[transaction.markers.producerId]?[entry.partition]
             switch code {
             // A partition that does not support markers cannot have accepted transactional records either.
-            case .some(.none), .unsupportedForMessageFormat, .unsupportedVersion:
+            // A later commit of the producer proves that this one was completed, in a record that a power loss removed.
+            case .some(.none), .unsupportedForMessageFormat, .unsupportedVersion,
+                .invalidProducerEpoch where CommitId.isCommitProducer(transaction.markers.producerId):
                 transaction.remaining.remove(entry.partition)
                 touched[ObjectIdentifier(transaction)] = transaction
             case .invalidProducerEpoch, .transactionCoordinatorFenced:

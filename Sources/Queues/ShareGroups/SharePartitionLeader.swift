@@ -261,6 +261,13 @@ final class SharePartitionLeader {
         change(&checkpoint)
         checkpoint.revision &+= 1
         encodedCheckpoint = checkpoint.encoded
+        // After a rollback, an older coordinator would refuse every write.
+        if encodedCheckpoint.count > ShareCheckpoint.maxBasicBytes, context.node.blockedFeatures[.atomicCommits] != nil
+        {
+            var basic = checkpoint
+            basic.preparedCommits = []
+            encodedCheckpoint = basic.encoded
+        }
     }
 
     private func activate(_ window: SharePartition) {

@@ -12,7 +12,7 @@ from command_line import martlet
 from confluent_kafka import KafkaException, Producer
 from disk_faults import FaultyDisk
 from harness import until
-from pika.exceptions import AMQPError, ChannelClosedByBroker
+from pika.exceptions import AMQPError, ChannelClosedByBroker, NackError
 from queues_fixtures import take
 from share_groups import share_consumer
 
@@ -136,7 +136,6 @@ def crash_before_decision(broker, disk):
         finally:
             broker.kill()
     disk.syncs_hang = 0
-    restart(broker)
 
 
 def test_share_consumers_get_the_inputs_of_an_aborted_commit_and_not_its_sends(make_amqp, tmp_path):
@@ -144,6 +143,7 @@ def test_share_consumers_get_the_inputs_of_an_aborted_commit_and_not_its_sends(m
     broker = make_amqp(*FEW_PARTITIONS, "broker.session.timeout.ms=5000", environment=disk.environment)
     martlet(broker, "group", "set", "audit", "share.auto.offset.reset=earliest")
     crash_before_decision(broker, disk)
+    restart(broker)
     publish(confirming(broker), "out", "last")
     for group, topic, expected in [("audit", "queue.out", ["first", "last"]), ("queue.out", "queue.out", ["first", "last"]),
                                    ("queue.in", "queue.in", ["first"])]:
@@ -151,10 +151,68 @@ def test_share_consumers_get_the_inputs_of_an_aborted_commit_and_not_its_sends(m
             assert take(worker, len(expected)) == expected
 
 
+def test_queues_end_a_commit_that_the_transaction_log_has_lost(make_amqp, tmp_path):
+    disk = FaultyDisk(tmp_path, tmp_path)
+    broker = make_amqp(*FEW_PARTITIONS, environment=disk.environment)
+    crash_before_decision(broker, disk)
+    [segment] = broker.directory.glob("**/__transaction_state-0/*.log")
+    segment.write_bytes(b"")
+    restart(broker)
+    assert [drain_up_to_marker(confirming(broker), queue) for queue in ("in", "out")] == [["first"], ["first"]]
+
+
+def test_committed_rejections_wait_for_their_dead_letters_without_a_transaction(make_amqp):
+    broker = make_amqp(*FEW_PARTITIONS)
+    feeder, worker = confirming(broker), transacted(broker)
+    feeder.queue_declare("in", durable=True, arguments={
+        "x-queue-type": "quorum", "x-overflow": "reject-publish", "x-dead-letter-strategy": "at-least-once",
+        "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+    declare(feeder, "out")
+    bodies = []
+
+    def commit_with_a_reused_id():
+        bodies.append(str(len(bodies)))
+        publish(feeder, "in", bodies[-1])
+        worker.basic_reject(worker.basic_get("in")[0].delivery_tag, requeue=False)
+        publish(worker, "out", bodies[-1])
+        worker.tx_commit()
+        return 0 < martlet(broker, "transaction", "list").stdout.count("__martlet-commit-") < len(bodies)
+
+    until(commit_with_a_reused_id, 60)
+    broker.kill()
+    restart(broker)
+    reader = confirming(broker)
+    declare(reader, "dead")
+    until(lambda: count(reader, "dead") == len(bodies))
+    assert drain(reader, "in") == []
+
+
+@pytest.mark.parametrize("has_topic_limit", [False, True])
+def test_markers_do_not_fill_a_queue_after_a_restart(make_amqp, has_topic_limit):
+    broker = make_amqp(*FEW_PARTITIONS)
+    worker = transacted(broker)
+    if has_topic_limit:
+        martlet(broker, "queue", "create", "bounded", "--max-records", "50", "--overflow", "reject")
+    else:
+        declare(worker, "bounded", max_length=50, overflow="reject-publish")
+    declare(worker, "plain")
+    for _ in range(49):
+        publish(worker, "bounded", bytes(400_000))
+        publish(worker, "plain", "x")
+        worker.tx_commit()
+    broker.kill()
+    restart(broker)
+    publisher = confirming(broker)
+    publish(publisher, "bounded", "fits")
+    with pytest.raises(NackError):
+        publish(publisher, "bounded", "too many")
+
+
 def test_health_names_the_queues_that_wait_for_a_commit(make_amqp, tmp_path):
     disk = FaultyDisk(tmp_path, tmp_path)
     broker = make_amqp(*FEW_PARTITIONS, "broker.session.timeout.ms=600000", environment=disk.environment)
     crash_before_decision(broker, disk)
+    restart(broker)
 
     def names_both():
         lines = martlet(broker, "cluster", "health", check=False).stdout.splitlines()

@@ -43,7 +43,11 @@ package enum GroupKeys {
         summary: "The initial offset of a share group: earliest, latest or by_duration:<ISO 8601 duration>.")
     package static let shareIsolationLevel = Setting<String>(
         "share.isolation.level", default: "read_uncommitted", range: .oneOf(["read_committed", "read_uncommitted"]),
-        mode: .clusterWide, summary: "Whether a share group receives all transactional records or only committed ones.")
+        mode: .clusterWide,
+        summary: """
+            Whether a share group receives all transactional records or only committed ones. \
+            If unset, queues and AMQP streams are read as `read_committed`.
+            """)
     package static let errorsDeadletterqueueTopicName = Setting<String>(
         "errors.deadletterqueue.topic.name", default: "", mode: .clusterWide,
         summary: "The dead-letter topic for records that the group fails to process.")

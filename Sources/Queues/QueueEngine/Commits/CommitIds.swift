@@ -18,7 +18,6 @@ import Transactions
 final class CommitIds {
     /// Lets the coordinator complete the previous commit.
     private static let reuseDelay = Duration.milliseconds(10)
-    private static let maxSkippedProducerIds = 200
 
     private unowned let engine: LoopEngine
     private var free: Deque<(id: CommitId, since: Instant)> = []
@@ -41,22 +40,18 @@ final class CommitIds {
         // Commits with the same coordinator share its writes, and a local one needs no network.
         let local = topic.replicas.keys.filter { topic.image.partitions[$0]?.leader == engine.nodeId }.sorted()
         let preferred = local.first { Int($0) % engine.loopCount == engine.loopIndex } ?? local.first
-        allocate(
-            in: preferred, skipLimit: preferred == nil ? 0 : CommitIds.maxSkippedProducerIds, completion: completion)
+        engine.producerIds.next { [engine, count = topic.image.partitions.count] producerId in
+            guard !engine.isClosed else { return }
+            guard let producerId else { return completion(nil) }
+            let ids = (0...UInt8.max).lazy.map { CommitId(allocatedId: producerId, variant: $0) }
+            completion(
+                ids.first { CoordinatorTopic.partition(of: $0.transactionalId, count: count) == preferred } ?? ids.first
+            )
+        }
     }
 
     /// Call only if `id` was aborted, or all its participants have stored the outcome.
     func reuse(after id: CommitId) { if let next = id.next { free.append((next, engine.loop.now)) } }
-
-    private func allocate(in partition: Int32?, skipLimit: Int, completion: @escaping (CommitId?) -> Void) {
-        engine.producerIds.next { [self, engine] producerId in
-            guard !engine.isClosed else { return }
-            guard let id = producerId.map({ CommitId(producerId: $0, epoch: 0) }) else { return completion(nil) }
-            let actual = CoordinatorTopic.transactions.partition(of: id.transactionalId, in: engine.context.view)
-            guard actual != partition, skipLimit > 0 else { return completion(id) }
-            allocate(in: partition, skipLimit: skipLimit - 1, completion: completion)
-        }
-    }
 
     private func createTopic() {
         guard !isCreatingTopic else { return }

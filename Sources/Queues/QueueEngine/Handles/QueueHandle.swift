@@ -51,9 +51,6 @@ package final class QueueHandle {
         let deadline: Instant
         let completion: (Reply) -> Void
         var isSent = false
-
-        /// Ending a commit creates nothing, and can wait long for a dead letter.
-        var needsReattachIfExpired: Bool { if case .endCommit = request { false } else { isSent } }
     }
 
     private(set) var queue: QueueDefinition
@@ -354,7 +351,7 @@ package final class QueueHandle {
             let expired = pendingRequests.filter { $0.deadline <= now }
             pendingRequests.removeAll { $0.deadline <= now }
             // Reattach, so that the leader drops any consumers or deliveries created by the expired requests.
-            if expired.contains(where: \.needsReattachIfExpired), let location { attach(to: location, force: true) }
+            if expired.contains(where: \.isSent), let location { attach(to: location, force: true) }
             for request in expired { request.completion(.timedOut) }
             appender.failIfTimedOut()
             for commitAppender in commitAppenders { commitAppender.failIfTimedOut() }

@@ -7,6 +7,7 @@ import Basics
 import DataPath
 import Environment
 import Log
+import MetadataService
 import Partitions
 import Records
 import Transactions
@@ -17,19 +18,52 @@ final class LogCommits {
         case coordinatorUnavailable
     }
 
-    /// An unrelated transaction can hide a commit's messages for much longer.
+    /// The commit of a failed broker can hide later messages for longer.
     private static let maxVisibilityWait = Duration.seconds(5)
+    private static let markerCheckInterval = Duration.seconds(2)
 
     private let replica: Partition
+    private let epoch: LeaderEpoch
     private let engine: LoopEngine
-    /// The batches that may be invisible, oldest first. The entry without a commit stands for those of earlier leaders.
-    private var batches: Deque<(commit: CommitId?, end: Offset, since: Instant)> = []
+    /// The batches that may be invisible, oldest first.
+    private var batches: Deque<(commit: CommitId, end: Offset, since: Instant)> = []
 
-    init(_ replica: Partition, engine: LoopEngine) {
+    init(_ replica: Partition, epoch: LeaderEpoch, engine: LoopEngine) {
         self.replica = replica
+        self.epoch = epoch
         self.engine = engine
-        let end = replica.log.endOffset
-        if replica.lastStableOffset < end { batches.append((nil, end, engine.loop.now)) }
+        let states = replica.log.producers
+        for transaction in states.transactions where CommitId.isCommitProducer(transaction.producerId) {
+            guard let producer = states.producers[transaction.producerId] else { continue }
+            // A marker has raised the epoch to the next odd one.
+            let commit = CommitId(producerId: transaction.producerId, epoch: producer.epoch & ~1)
+            batches.append((commit, replica.log.endOffset, engine.loop.now))
+            ensureMarker(of: commit)
+        }
+    }
+
+    /// Ends a commit that an earlier leader left open, if the coordinator does not. After a power loss on all nodes,
+    /// unsynced logs may have lost its marker, or the coordinator's record of it.
+    private func ensureMarker(of commit: CommitId) {
+        engine.after(LogCommits.markerCheckInterval) { [self] in
+            guard replica.leaderEpoch == epoch, let producer = replica.log.producers.producers[commit.producerId],
+                producer.epoch == commit.epoch, producer.transactionStart != .none
+            else { return }
+            engine.send(CommitRequest(.query, commit)) { [self] status in
+                ensureMarker(of: commit)
+                guard status == .committed || status == .aborted else { return }
+                let marker = TransactionMarker(
+                    isCommit: status == .committed, coordinatorEpoch: producer.coordinatorEpoch)
+                let batch = RecordBatch(
+                    marker, producerId: commit.producerId, epoch: commit.epoch + 1, at: engine.node.wallClock)
+                replica.append(AppendRequest(batch, acks: -1, from: .marker(version: 2)) { _ in }, on: engine.loop)
+            }
+        }
+    }
+
+    /// Such a transaction may stay open for minutes.
+    private var isHeldUpByKafkaClient: Bool {
+        replica.log.producers.transactions.first.map { !CommitId.isCommitProducer($0.producerId) } ?? false
     }
 
     /// The high watermark, if an open transaction hides messages below it.
@@ -40,7 +74,7 @@ final class LogCommits {
 
     /// When the oldest invisible batch was stored.
     var waitingSince: Instant? {
-        invisibleEnd == nil ? nil : batches.first { $0.end > replica.lastStableOffset }?.since
+        batches.first { $0.end > replica.lastStableOffset }.flatMap { isHeldUpByKafkaClient ? nil : $0.since }
     }
 
     /// Asks the coordinator before a commit's first batch. One that arrived after its marker would open a transaction
@@ -65,7 +99,7 @@ final class LogCommits {
     }
 
     func awaitVisible(_ commit: CommitId, completion: @escaping () -> Void) {
-        guard let end = batches.last(where: { $0.commit == commit || $0.commit == nil })?.end else {
+        guard let end = batches.last(where: { $0.commit == commit })?.end else {
             return completion()
         }
         let deadline = engine.loop.now + LogCommits.maxVisibilityWait
@@ -75,8 +109,8 @@ final class LogCommits {
 
     private func awaitStable(_ end: Offset, until deadline: Instant, completion: @escaping () -> Void) {
         let committed = replica.highWatermark
-        guard replica.lastStableOffset < end else { return completion() }
-        guard replica.leader != nil, engine.loop.now < deadline else { return }
+        guard replica.lastStableOffset < end, !isHeldUpByKafkaClient else { return completion() }
+        guard replica.leaderEpoch == epoch, engine.loop.now < deadline else { return }
         let retry = Confined({ self.awaitStable(end, until: deadline, completion: completion) }, to: engine.loop)
         let notify: @Sendable () -> Void = { retry.confinement.post { retry.value() } }
         let watch = replica.watch(above: committed, notify: notify)

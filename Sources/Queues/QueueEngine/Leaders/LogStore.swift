@@ -120,6 +120,7 @@ final class LogStore: QueueStore {
     func mayDeliver() -> Bool { cursor?.confirmLeadership() ?? true }
     var shareConsumers: ShareConsumers { engine.groups.consumers(ofQueue: log.replica) }
     var readyCount: Int { cursor?.readyCount ?? 0 }
+    var isCounting: Bool { cursor?.isCounting ?? false }
     func hasMoreReady(than limit: Int) -> Bool { cursor?.hasMoreReady(than: limit) ?? false }
     var maxAcquired: Int { cursor?.maxAcquired ?? .max }
     var end: Int64 { cursor?.end ?? log.start }

@@ -64,7 +64,7 @@ final class QueueLog {
         self.replica = replica
         self.epoch = epoch
         self.engine = engine
-        commits = LogCommits(replica, engine: engine)
+        commits = LogCommits(replica, epoch: epoch, engine: engine)
     }
 
     private var isStream: Bool { queue.settings.kind == .stream }

@@ -37,6 +37,8 @@ package protocol QueueStore: AnyObject {
     /// See `DeadLetterTurn`.
     func admitsDeadLetter(isRetry: Bool) -> Bool
     var readyCount: Int { get }
+    /// See `QueueCursor.isCounting`.
+    var isCounting: Bool { get }
     /// Whether more than `limit` messages are certainly ready. `readyCount` can briefly include empty offsets.
     func hasMoreReady(than limit: Int) -> Bool
     /// Total body bytes of the messages that are ready or in retry backoff, or nil while unknown. Only a result
@@ -117,6 +119,7 @@ extension QueueStore {
     package func admits(_ demand: QueueDemand) -> Bool { true }
     package func hasSpace(for demand: QueueDemand) -> Bool { true }
     package func admitsDeadLetter(isRetry: Bool) -> Bool { true }
+    package var isCounting: Bool { false }
     package func hasMoreReady(than limit: Int) -> Bool { readyCount > limit }
     package var maxAcquired: Int { .max }
     package func acquireDiscarded(max count: Int) -> (ids: [Int64], reason: DeadLetter.Reason)? { nil }

@@ -49,6 +49,7 @@ extension WorkQueue {
             lock(commit, queryTime: now)
             commits.withheld.formUnion(commit.offsets.joined().lazy.filter { self.store.state(of: $0) == .acquired })
         }
+        apply(.committed, to: PreparedCommit.decidedId)
     }
 
     // MARK: Preparing
@@ -119,11 +120,23 @@ extension WorkQueue {
         if status == .committed {
             finishAcknowledged(takeUnsettled(in: commit.acknowledged))
             discard(Array(takeUnsettled(in: commit.rejected).ids), reason: .rejected)
+            if !commit.rejected.isEmpty, id != PreparedCommit.decidedId { markRejectionsDecided(of: commit) }
         } else {
             store.preparedCommits.removeAll { $0.id == id }
             commits.returning.append(contentsOf: withheldIds(in: commit.offsets))
         }
         scheduleFlush()
+    }
+
+    /// Lets the commit end before its dead letters are stored.
+    private func markRejectionsDecided(of commit: PreparedCommit) {
+        let decidedId = PreparedCommit.decidedId
+        let earlier = store.preparedCommits.first { $0.id == decidedId }?.rejected ?? []
+        store.preparedCommits =
+            store.preparedCommits.filter { $0.id != commit.id && $0.id != decidedId } + [
+                PreparedCommit(commit.id, acknowledged: commit.acknowledged, rejected: []),
+                PreparedCommit(decidedId, acknowledged: [], rejected: earlier + commit.rejected),
+            ]
     }
 
     private func withheldIds(in ranges: [Range<Int64>]) -> [Int64] {
@@ -154,7 +167,15 @@ extension WorkQueue {
         guard !commits.endings.isEmpty else { return }
         let stored = Set(store.preparedCommits.map(\.id))
         for ending in exchange(&commits.endings, with: []) {
-            if stored.contains(ending.commit) { commits.endings.append(ending) } else { send(ending.reply) }
+            if stored.contains(ending.commit) {
+                commits.endings.append(ending)
+            } else if stored.contains(PreparedCommit.decidedId) {
+                // The last write may predate `markRejectionsDecided`.
+                flushes.replies.append(ending.reply)
+                scheduleFlush()
+            } else {
+                send(ending.reply)
+            }
         }
     }
 

@@ -25,6 +25,10 @@ extension WorkQueue {
     /// Returns false if the call must wait.
     private func handle(_ call: QueueCall, of broker: AttachedBroker) -> Bool {
         switch call {
+        case .append(_, let batch, _, _) where mayWronglyReject(batch): return false
+        case .append(let number, let batch, _, let isBestEffort) where !settings.rejectsWhenFull:
+            append(batch, as: Append(broker: broker, number: number, isBestEffort: isBestEffort), isRetry: false)
+            return true
         case .append(let number, let batch, _, _): return admit(batch, number: number, from: broker)
         case .request(let number, let request): return handle(request, reply: Reply(broker: broker, number: number))
         default: preconditionFailure("only appends and requests belong in the request queue")
@@ -68,7 +72,9 @@ extension WorkQueue {
         case .checkCapacity(let demand) where !settings.mayRejectPublishes || demand.count == 0: break
         case .checkCapacity(let demand):
             guard let backlog = backlogForAdmission(of: demand.bodyBytes) else { return false }
-            if !fits(demand, after: backlog) { reply.response.rejection = .full }
+            guard !fits(demand, after: backlog) else { break }
+            guard !store.isCounting else { return false }
+            reply.response.rejection = .full
         case .findMessage, .awaitVisible: preconditionFailure("this request does not involve the queue's state")
         case .prepare, .endCommit: preconditionFailure("the steps of a commit belong among the changes")
         case .read where broker.defersDeadLetters && !store.admitsDeadLetter(isRetry: false):
@@ -167,6 +173,15 @@ extension WorkQueue {
         var invisible: [(end: Int64, count: Int, bytes: Int)] = []
         /// Each broker's last batch number. A temporary queue has no log to detect duplicates.
         var lastNumbers: [NodeId: Int64] = [:]
+    }
+
+    /// Whether the batch exceeds a limit only by a count that may be too high.
+    private func mayWronglyReject(_ batch: ByteSlice) -> Bool {
+        guard store.isCounting, let header = RecordBatch(batch)?.header else { return false }
+        var demand = QueueDemand()
+        demand.count = Int(header.recordCount)
+        demand.recordBytes = batch.count
+        return backlogForAdmission(of: 0).map { !fits(demand, after: $0) } ?? true
     }
 
     /// Appends a batch if all of it fits the queue's limits. Otherwise stores nothing and reports which messages would

@@ -176,7 +176,8 @@ package final class WorkQueue {
         broker.countUnacked(in: call)
         if case .settle(_, let id?, _) = call { consumers.markChanged(id, of: broker) }
         switch call {
-        case .append(let number, let batch, let isRetry, let isBestEffort) where !settings.rejectsWhenFull || isRetry:
+        case .append(let number, let batch, let isRetry, let isBestEffort)
+        where !settings.mayRejectPublishes || isRetry:
             append(batch, as: Append(broker: broker, number: number, isBestEffort: isBestEffort), isRetry: isRetry)
         // These must not wait behind other requests, which may in turn wait for a commit.
         case .request(let number, .prepare(let commit)):

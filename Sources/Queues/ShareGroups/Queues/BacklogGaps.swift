@@ -36,7 +36,7 @@ final class BacklogGaps {
     private(set) var byteCount = 0
     private(set) var scannedEnd: Int64 = 0
     /// Set during a step on the thread pool, and until the retry of a failed one.
-    private var isScanning = false
+    private(set) var isScanning = false
 
     init(_ partition: SharePartitionLeader, isExact: Bool) {
         self.isExact = isExact
@@ -126,6 +126,7 @@ final class BacklogGaps {
     /// number of gaps.
     private func hasMemory() -> Bool {
         if ranges.count < 64 || isExact || partition.queue.maxRecords != nil
+            || partition.policy?.publishLimits?.records ?? .max < .max
             || budget.usedBytes(of: .priorityIndexes) < budget.limit(of: .priorityIndexes) / 2
         {
             return true

@@ -89,6 +89,8 @@ package final class QueueCursor {
     /// The end offset of the deliverable records.
     package var end: Int64 { partition.cursorEnd }
     package var readyCount: Int { partition.readyCount }
+    /// Whether `readyCount` may be too high until the log has been read, which ends with `onChange`.
+    package var isCounting: Bool { partition.updatedGaps()?.isScanning ?? false }
     package func hasMoreReady(than limit: Int) -> Bool {
         partition.excess(over: limit) > partition.window.counts.delayed
     }

@@ -18,7 +18,7 @@ extension SharePartitionLeader {
     }
 
     func removeFinishedCommits() {
-        let remaining = checkpoint.preparedCommits.filter { !$0.offsets.allSatisfy(window.isStoredAsFinished) }
-        if remaining.count < checkpoint.preparedCommits.count { updateCheckpoint { $0.preparedCommits = remaining } }
+        let remaining = checkpoint.preparedCommits.compactMap { $0.removing(where: window.isStoredAsFinished) }
+        if remaining != checkpoint.preparedCommits { updateCheckpoint { $0.preparedCommits = remaining } }
     }
 }

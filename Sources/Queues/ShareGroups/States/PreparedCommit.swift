@@ -6,6 +6,9 @@ import KafkaProtocol
 package import Transactions
 
 package struct PreparedCommit: Equatable, Sendable {
+    /// Collects the rejections of successful commits, whose dead letters can wait indefinitely.
+    package static let decidedId = CommitId(producerId: -1, epoch: 0)
+
     package let id: CommitId
     /// Both lists are ascending and disjoint.
     package let acknowledged: [Range<Int64>]
@@ -40,6 +43,13 @@ package struct PreparedCommit: Equatable, Sendable {
 
     /// An upper bound on its size in a checkpoint.
     var byteCount: Int { 20 + stored.acknowledged.count + stored.rejected.count }
+
+    /// Nil if nothing is left.
+    func removing(where isFinished: (Range<Int64>) -> Bool) -> PreparedCommit? {
+        guard id == PreparedCommit.decidedId else { return offsets.allSatisfy(isFinished) ? nil : self }
+        let waiting = rejected.filter { !isFinished($0) }
+        return waiting.isEmpty ? nil : PreparedCommit(id, acknowledged: [], rejected: waiting)
+    }
 
     func truncated(to end: Int64) -> PreparedCommit {
         let kept = Int64.min..<end

@@ -86,8 +86,8 @@ package final class CombinedScenario {
         clients.produceTransactions(to: "payments")
         jmsClients.start()
         simulator.pass(seconds: 5)
-        // As in Apache Kafka, transactions can hang if all replicas of an unsynced log lose power. That includes
-        // the transactions of AMQP and JMS commits.
+        // As in Apache Kafka, transactions can hang if all replicas of an unsynced log lose power. AMQP and JMS
+        // commits are then not atomic.
         for topic in isSynced ? [] : ["__transaction_state", "queue.payments", "queue.outbox", "queue.receipts"]
         where !cluster.configure(topic, key: "durability", value: "fsync") {
             ledger.recordViolation("\(topic) cannot be configured")
