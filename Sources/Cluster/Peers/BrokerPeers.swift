@@ -21,6 +21,8 @@ package final class BrokerPeers {
     /// The name of the inter-broker listener.
     private let listener: String
     private let image: () -> ClusterImage
+    /// The brokers that have been sent a request since they were last seen fenced.
+    private var contacted: [NodeId: SocketAddress] = [:]
 
     /// `network` must apply the TLS and authentication settings of `listener`.
     package init(
@@ -64,8 +66,21 @@ package final class BrokerPeers {
             return loop.runNext { completion(nil) }
         }
         let address = SocketAddress(host: endpoint.host, port: endpoint.port)
+        contacted[broker] = address
         connections.send(request, to: address, lane: lane, timeout: timeout, requiresAllFields: requiresAllFields) {
             completion(try? $0.get())
+        }
+    }
+
+    /// Fails the requests for leaders and coordinators that wait for a fenced broker, so that their senders turn to its
+    /// successors. A broker that has frozen or lost power closes no connection. Call when the metadata has changed.
+    package func abandonFencedBrokers() {
+        let fenced = contacted.filter { !image().isUnfenced($0.key) }
+        for (broker, address) in fenced.sorted(by: { $0.key < $1.key }) {
+            contacted[broker] = nil
+            for lane in [NodePeers.Lane.transactions, .commits, .shares, .delayed, .released] {
+                loop.runNext { [connections] in connections.close(address, lane: lane) }
+            }
         }
     }
 

@@ -121,6 +121,7 @@ final class MarkerSender {
     /// Sends the next request to `leader`, unless one is in flight.
     private func sendMarkers(to leader: NodeId) {
         guard !brokersInFlight.contains(leader), let waiting = queues.removeValue(forKey: leader) else { return }
+        guard context.view.image.isUnfenced(leader) else { return handle(nil, to: waiting) }
         if waiting.count > MarkerSender.maxPartitionsPerRequest {
             queues[leader] = Array(waiting[MarkerSender.maxPartitionsPerRequest...])
         }

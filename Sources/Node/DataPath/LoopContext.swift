@@ -23,6 +23,7 @@ package final class LoopContext {
         didSet {
             lastTopic = nil
             viewNumber += 1
+            peers.abandonFencedBrokers()
         }
     }
     /// Lets a parked request detect a new view without keeping the old one alive.

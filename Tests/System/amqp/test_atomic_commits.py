@@ -188,19 +188,22 @@ def test_committed_rejections_wait_for_their_dead_letters_without_a_transaction(
 
 
 @pytest.mark.parametrize("has_topic_limit", [False, True])
-def test_markers_do_not_fill_a_queue_after_a_restart(make_amqp, has_topic_limit):
-    broker = make_amqp(*FEW_PARTITIONS)
+def test_markers_do_not_fill_a_queue_after_a_restart(make_amqp, tmp_path, has_topic_limit):
+    disk = FaultyDisk(tmp_path, tmp_path)
+    broker = make_amqp(*FEW_PARTITIONS, environment=disk.environment)
     worker = transacted(broker)
     if has_topic_limit:
-        martlet(broker, "queue", "create", "bounded", "--max-records", "50", "--overflow", "reject")
+        martlet(broker, "queue", "create", "bounded", "--max-records", "400", "--overflow", "reject")
     else:
-        declare(worker, "bounded", max_length=50, overflow="reject-publish")
+        declare(worker, "bounded", max_length=400, overflow="reject-publish")
     declare(worker, "plain")
-    for _ in range(49):
-        publish(worker, "bounded", bytes(400_000))
+    for _ in range(399):
+        publish(worker, "bounded", bytes(100_000))
         publish(worker, "plain", "x")
         worker.tx_commit()
-    broker.kill()
+    broker.stop()
+    disk.only("queue.bounded")
+    disk.looks_uncached = 1
     restart(broker)
     publisher = confirming(broker)
     publish(publisher, "bounded", "fits")

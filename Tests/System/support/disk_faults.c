@@ -144,7 +144,7 @@ static int sync_with(int (*real)(int), int fd) {
     control->syncs++;
     while (control->syncs_hang) usleep(1000);
     if (control->sync_delay_us) {
-        struct timespec delay = {0, control->sync_delay_us * 1000L};
+        struct timespec delay = {control->sync_delay_us / 1000000, control->sync_delay_us % 1000000 * 1000L};
         nanosleep(&delay, NULL);
     }
     if (control->sync_error) return (int)fail(control->sync_error);

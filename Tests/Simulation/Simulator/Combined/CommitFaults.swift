@@ -194,7 +194,20 @@ package final class CommitFaults {
     /// The broker returns either before or after its session has expired.
     private func restart(_ machine: Machine, end: (Machine) -> Void) {
         end(machine)
-        simulator.pass(seconds: simulator.chance(50) ? 1 : 6)
+        let hasExpired = simulator.chance(50)
+        simulator.pass(seconds: hasExpired ? 6 : 1)
+        if hasExpired { expectTargetToDeliver() }
         machine.start()
+    }
+
+    private func expectTargetToDeliver() {
+        let probe = ledger.send(from: "script", to: "right")
+        let publisher = AmqpScript(at: brokers[2])
+        publisher.publish([probe], to: "right")
+        for name in publisher.confirmed { ledger.confirm(name) }
+        publisher.disconnect()
+        expect(
+            simulator.run(seconds: 10) { !ledger.missing.contains(probe) } && !publisher.confirmed.isEmpty,
+            rule: "the target delivers again while the broker is down")
     }
 }
