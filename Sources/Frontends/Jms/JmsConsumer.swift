@@ -44,7 +44,7 @@ final class JmsConsumer {
     private static let tooManyQueues = QueueError(
         .resourceLimit,
         explanation: "a consumer can read \(maxSources) queues, and a connection \(JmsConnection.maxChannels)")
-    /// How long a wildcard leaves out a queue that has refused the consumer.
+    /// How long a wildcard leaves out a queue that has refused the consumer, or that exceeds the limits.
     private static let rematchInterval = Duration.seconds(5)
     /// How often a consumer checks whether its deleted queue exists again.
     private static let resubscribeInterval = Duration.milliseconds(250)
@@ -62,6 +62,8 @@ final class JmsConsumer {
     private var sources = SortedDictionary<Int, Source>()
     private var nextSourceNumber = 0
     private var matchedQueues: Set<Uuid> = []
+    /// Set while a wildcard leaves out queues because of the limits.
+    private var isAwaitingCapacity = false
     private var dispatched = DispatchedMessages()
     private var prefetch: Int
     /// Identifies the pull in progress.
@@ -203,8 +205,23 @@ final class JmsConsumer {
 
     private func consume(matches: [QueueDefinition]) {
         for queue in matches where needsSource(queue) {
-            guard hasCapacity(for: 1) else { return connection.report(JavaException(JmsConsumer.tooManyQueues)) }
+            guard hasCapacity(for: 1) else {
+                guard !isAwaitingCapacity else { return }
+                isAwaitingCapacity = true
+                connection.report(JavaException(JmsConsumer.tooManyQueues))
+                return awaitCapacity()
+            }
             subscribe(to: addSource(matching: queue)) { _ in }
+        }
+    }
+
+    /// Polls, because the connection's other consumers can also free channels.
+    private func awaitCapacity() {
+        engine.after(JmsConsumer.rematchInterval) { [weak self] in
+            guard let self, let matcher, matcher.isWatching else { return }
+            guard hasCapacity(for: 1) else { return awaitCapacity() }
+            isAwaitingCapacity = false
+            consume(matches: matcher.queues)
         }
     }
 

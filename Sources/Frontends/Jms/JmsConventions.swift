@@ -27,6 +27,10 @@ package struct JmsConventions: QueueConventions {
     }
 
     package func occurrence(after message: Message, now: Timestamp) -> Occurrence? {
-        JmsNames.delayedExchanges.contains(message.exchange) ? RecurringJob(message)?.nextOccurrence(now: now) : nil
+        message.isJob ? RecurringJob(message)?.nextOccurrence(now: now) : nil
+    }
+
+    package func released(_ message: Message, at time: Timestamp) -> Message {
+        message.isJob ? message.startingLifetime(at: time) ?? message : message
     }
 }

@@ -26,7 +26,7 @@ struct JmsHeaderFields {
 
     init(_ entry: QueuedMessage, in queue: ShortString) {
         let message = entry.message
-        if message.exchange == JmsNames.topicExchange {
+        if message.isFromTopic {
             self.init(message.properties, publishedTo: message.routingKey)
         } else {
             self.init(

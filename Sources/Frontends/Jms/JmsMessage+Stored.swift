@@ -25,7 +25,7 @@ extension JmsMessage {
         }
         self.destination = entry.message.origin(for: destination)
         originalDestination = derived.originalDestination
-        if destination.virtualTopic != nil, entry.message.exchange == JmsNames.topicExchange {
+        if destination.virtualTopic != nil, entry.message.isFromTopic {
             originalDestination = JmsDestination(topicKey: entry.message.routingKey)
         }
         originalDestination = originalDestination?.ifDecodable
@@ -110,6 +110,11 @@ extension MessageId {
 }
 
 extension Message {
+    var isFromTopic: Bool {
+        let exchange = exchange
+        return exchange == JmsNames.topicExchange || exchange == JmsNames.delayedTopicExchange
+    }
+
     /// The message's original destination, as seen by a consumer of `destination`, which may have wildcards.
     fileprivate func origin(for destination: JmsDestination) -> JmsDestination {
         (destination.kind == .topic ? JmsDestination(topicKey: routingKey).ifDecodable : nil) ?? destination

@@ -146,11 +146,28 @@ struct RecurringJob {
         envelope[JmsHeader.schedule] = schedule.encoded(at: position)
         if position.number > 0 { envelope[JmsHeader.transaction] = nil }
         properties.headers?[JmsHeader.envelope] = .table(envelope)
-        return try? Message(exchange: message.exchange, keys: message.keys, properties: properties, body: message.body)
+        return try? Message(
+            exchange: message.exchange, keys: message.keys, properties: properties, body: message.body,
+            from: message.source)
     }
 }
 
 extension Message {
+    /// Whether a JMS producer has scheduled the message. A dead letter can name the same exchanges, but its `x-jms` header
+    /// is unchecked, and a due time that no delay log accepts would block all other jobs.
+    var isJob: Bool { JmsNames.delayedExchanges.contains(exchange) && !isDeadLetter }
+
+    /// Sets `JMSExpiration` for a message that enters its queues at `time`. Nil if it does not expire.
+    func startingLifetime(at time: Timestamp) -> Message? {
+        guard let timeToLive, var envelope = properties.header(JmsHeader.envelope.description)?.table else {
+            return nil
+        }
+        envelope[JmsHeader.expiration] = .long(Int(time.milliseconds) + timeToLive)
+        var properties = properties
+        properties.headers?[JmsHeader.envelope] = .table(envelope)
+        return try? Message(exchange: exchange, keys: keys, properties: properties, body: body, from: source)
+    }
+
     var jobId: FieldValue? { properties.header(JmsSchedule.jobIdProperty.description) }
 
     /// Differs between the parts of a composite destination, which share their job ID.

@@ -24,6 +24,7 @@ final class QueueMatcher {
         permissionsRevision = session.virtualHost.permissionsRevision
     }
 
+    var isWatching: Bool { onMatch != nil }
     var queues: [QueueDefinition] { matches(among: session.virtualHost.queues.values) }
 
     /// Reports a matching queue whenever it is created or changes, and all of them when permissions change.

@@ -2,6 +2,7 @@
 import subprocess
 import time
 
+import pika
 import pytest
 from amqp_fixtures import connect, count, make_amqp  # noqa: F401
 from harness import ROOT, free_port, until
@@ -96,6 +97,41 @@ def test_invalid_schedules_and_requests_are_refused(jms):
     assert scheduled(client) == ["kept"]
 
 
+def test_a_dead_letter_cannot_start_a_schedule_unless_a_jms_client_sends_it(jms):
+    client = logged_in(jms.jms_port).subscribe("jobs")
+    client.send("dead", "later", properties=LATER)
+    channel = connect(jms).channel()
+    channel.queue_declare("expiring", durable=True, arguments={
+        "x-message-ttl": 1, "x-dead-letter-exchange": "jms.delayed.queues", "x-dead-letter-routing-key": "dead"})
+    channel.basic_publish("", "expiring", b"", pika.BasicProperties(headers={
+        "x-delay": 1, "x-jms": {"schedule": ENDLESS | {"due": 2**48 - 1, "number": 0}}}))
+    until(lambda: count(channel, "dead") == 1)
+    resent = {"x-death": "copied", "AMQ_SCHEDULED_PERIOD": 1, "AMQ_SCHEDULED_REPEAT": 2}
+    client.send("jobs", "resent", properties=resent)
+    client.begin().send("jobs", "resent", properties=resent)
+    client.commit()
+    assert [client.receive().text for _ in range(6)] == ["resent"] * 6
+
+
+def test_the_lifetime_of_a_late_message_begins_at_its_delivery(jms):
+    logged_in(jms.jms_port).send("jobs", properties={"AMQ_SCHEDULED_DELAY": 1000}, expiration=int(time.time() + HOUR) * 1000)
+    jms.kill()
+    time.sleep(1.2)
+    restarted_at = time.time() * 1000
+    channel = connect(jms.start()).channel()
+    until(lambda: count(channel, "jobs") == 1)
+    _, properties, _ = channel.basic_get("jobs")
+    channel.close()
+    delivery = logged_in(jms.jms_port).subscribe("jobs").receive()
+    assert delivery.expiration >= restarted_at + int(properties.expiration)
+
+
+def test_a_scheduled_message_names_its_virtual_topic(jms):
+    client = logged_in(jms.jms_port).subscribe("Consumer.A.VirtualTopic.>")
+    client.send(topic("VirtualTopic.orders"), properties={"AMQ_SCHEDULED_DELAY": 1})
+    assert client.receive().original_destination == topic("VirtualTopic.orders")
+
+
 def test_users_see_only_what_they_may_read(make_jms):
     api = Api(free_port())
     broker = make_jms(f"martlet.management.listener=http://127.0.0.1:{api.port}")
@@ -137,3 +173,16 @@ def test_a_wildcard_consumer_outlives_queues_that_refuse_it_or_are_deleted(jms):
         channel.queue_delete("jobs.eu")
         client.begin().acknowledge(delivery)
         client.commit()
+
+
+@pytest.mark.release
+def test_a_wildcard_consumer_adds_the_queues_beyond_its_limit_when_others_are_deleted(jms):
+    channel = connect(jms).channel()
+    client = logged_in(jms.jms_port).subscribe("jobs.*")
+    for number in range(1001):
+        channel.queue_declare(f"jobs.{number}", auto_delete=True)
+    with pytest.raises(Refused, match="1000 queues"):
+        client.receive()
+    channel.queue_delete("jobs.0")
+    client.send("jobs.1000", "found")
+    assert client.receive().text == "found"

@@ -190,6 +190,8 @@ class Delivery:
     producer_transaction: bytes
     broker_times: tuple[int, int]
     is_first_of_group: bool
+    expiration: int
+    original_destination: bytes
 
     @property
     def text(self):
@@ -204,10 +206,10 @@ def read_delivery(cursor):
         return None  # A pull has timed out.
     kind = cursor.integer(1)
     cursor.take(5)  # The command header.
-    _producer, _destination, _transaction, _original_destination, message_id, producer_transaction = (
+    _producer, _destination, _transaction, original_destination, message_id, producer_transaction = (
         cursor.identifier() for _ in range(6))
     _group, _group_sequence, correlation_id = cursor.string(), cursor.integer(4), cursor.string()
-    cursor.take(10)  # Persistence, expiration and priority.
+    _is_persistent, expiration, _priority = cursor.integer(1), cursor.integer(8), cursor.integer(1)
     _reply_to, _timestamp, _type = cursor.identifier(), cursor.integer(8), cursor.string()
     content, properties = cursor.blob(), cursor.blob()
     assert cursor.take(1) == NULL, "the message has a `data` field"
@@ -218,7 +220,7 @@ def read_delivery(cursor):
     broker_times, is_first_of_group = (cursor.integer(8), cursor.integer(8)), bool(cursor.integer(1))
     properties = Cursor(properties).primitive_map() if properties else {}
     return Delivery(kind, consumer, destination, message_id, correlation_id, content, properties, redeliveries, user,
-                    producer_transaction, broker_times, is_first_of_group)
+                    producer_transaction, broker_times, is_first_of_group, expiration, original_destination)
 
 
 class Client:

@@ -55,4 +55,7 @@ package protocol QueueConventions: Sendable {
     /// The successor of a scheduler exchange's message that is being delivered. Whether there is one must not depend on
     /// `now`.
     func occurrence(after message: Message, now: Timestamp) -> Occurrence?
+
+    /// The form in which a delayed exchange's message enters its queues at `time`.
+    func released(_ message: Message, at time: Timestamp) -> Message
 }

@@ -74,5 +74,5 @@ package struct DeadLetter {
 
 extension Message {
     /// Whether the broker has published this message to a dead-letter exchange.
-    var isDeadLetter: Bool { source == .amqp && properties.header("x-death") != nil }
+    package var isDeadLetter: Bool { source == .amqp && properties.header("x-death") != nil }
 }

@@ -132,7 +132,7 @@ final class DelayedFanout {
                 return
             }
             guard record.header(SuccessorWriter.forwardHeader) == nil else { continue }
-            let message = Message.of(record, in: "")
+            let message = engine.conventions.released(Message.of(record, in: ""), at: header.baseTimestamp)
             let queues = queues(
                 for: message, routingHeader: record.header(DelayedMessages.headerName) ?? .empty, steps: &work)
             for queue in queues where progress.needsMessage(messages.count, queue: queue.id) {

@@ -14,6 +14,7 @@ private struct NoConventions: QueueConventions {
     func derivedValue(of field: SelectorName.Field, in subject: () -> SelectorSubject) -> SelectorValue? { nil }
     func implicitBinding(ofQueue name: ShortString) -> BindingDeclaration? { nil }
     func occurrence(after message: Message, now: Timestamp) -> Occurrence? { nil }
+    func released(_ message: Message, at time: Timestamp) -> Message { message }
 }
 
 /// Behaves like a durable store: `failOver` keeps the messages, and only those acknowledgements that were persisted.
