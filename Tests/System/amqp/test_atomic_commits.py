@@ -250,7 +250,8 @@ def test_markers_do_not_count_as_messages(amqp):
 
 
 def test_concurrent_commits_do_not_exceed_a_length_limit(amqp, channel):
-    declare(channel, "bounded", max_length=5, overflow="reject-publish-dlx", dead_letter_exchange="", dead_letter_routing_key="dead")
+    declare(channel, "bounded", max_length=5, overflow="reject-publish-dlx",
+            dead_letter_exchange="", dead_letter_routing_key="dead")
     for queue in ("plain", "dead"):
         declare(channel, queue)
     start = threading.Barrier(12)

@@ -198,7 +198,8 @@ def test_a_commit_waits_for_the_disks_of_all_its_queues(make_jms, make_worker, s
 
 
 def test_a_commit_that_fits_the_disk_only_in_part_writes_nothing(make_jms, small_disk):
-    broker = make_jms(f"log.dirs={small_disk / 'data'}", "martlet.disk.reserve.bytes=8388608", "transaction.state.log.num.partitions=1")
+    broker = make_jms(f"log.dirs={small_disk / 'data'}", "martlet.disk.reserve.bytes=8388608",
+                      "transaction.state.log.num.partitions=1")
     channel = connect(broker).channel()
     channel.tx_select()
     for number in range(8):

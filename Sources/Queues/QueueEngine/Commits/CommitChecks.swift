@@ -39,7 +39,8 @@ struct CommitChecks {
         // Delay logs come first, because creating one takes long enough for a queue to fill up.
         gather(plan.delayLogs, operation: checkSpace) { refusals in
             if let refusal = refusals.worst { return completion(refusal) }
-            gather(asked + sharedDiskDemands, operation: checkCapacity) { completion($0.worst) }
+            let totals = targets.count > 1 ? sharedDiskDemands : []
+            gather(asked + totals, operation: checkCapacity) { completion($0.worst) }
         }
     }
 

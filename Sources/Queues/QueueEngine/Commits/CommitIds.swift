@@ -38,8 +38,7 @@ final class CommitIds {
             return completion(nil)
         }
         // Commits with the same coordinator share its writes, and a local one needs no network.
-        let local = topic.replicas.keys.filter { topic.image.partitions[$0]?.leader == engine.nodeId }.sorted()
-        let preferred = local.first { Int($0) % engine.loopCount == engine.loopIndex } ?? local.first
+        let preferred = topic.replicas.keys.filter { topic.image.partitions[$0]?.leader == engine.nodeId }.min()
         engine.producerIds.next { [engine, count = topic.image.partitions.count] producerId in
             guard !engine.isClosed else { return }
             guard let producerId else { return completion(nil) }
