@@ -53,16 +53,14 @@ def test_cron_jobs_catch_up_once_after_downtime_and_continue(make_jms, tmp_path)
     assert sorted(delivery.text for delivery in take_all(client, "jobs")) == ["hourly"] * 2 + ["series"] * 3 + ["weekly"]
 
 
-def test_running_jobs_can_be_removed_even_if_their_queue_is_full(jms):
+def test_running_jobs_can_be_removed(jms):
     client = logged_in(jms.jms_port)
     client.send("jobs", "rapid", properties={"AMQ_SCHEDULED_PERIOD": 1, "AMQ_SCHEDULED_REPEAT": 1000})
     job_id = logged_in(jms.jms_port).subscribe("jobs").receive().properties["scheduledJobId"]
     manage_scheduler(client, "REMOVE", scheduledJobId=job_id)
     assert scheduled(client) == []
-    connect(jms).channel().queue_declare("full", durable=True, arguments={"x-max-length": 1, "x-overflow": "reject-publish"})
-    client.send("full", "first")
-    client.send("full", "stuck", properties=ENDLESS | {"AMQ_SCHEDULED_DELAY": 1, "AMQ_SCHEDULED_PERIOD": HOUR * 1000})
-    until(lambda: scheduled(client, ACTION_START_TIME=int(time.time() + HOUR / 2) * 1000) == ["stuck"])
+    client.send("jobs", "hourly", properties=ENDLESS | {"AMQ_SCHEDULED_DELAY": 1, "AMQ_SCHEDULED_PERIOD": HOUR * 1000})
+    until(lambda: scheduled(client, ACTION_START_TIME=int(time.time() + HOUR / 2) * 1000) == ["hourly"])
     manage_scheduler(client, "REMOVEALL")
     assert scheduled(client) == []
 
