@@ -21,6 +21,7 @@ class Node:
         self.address = f"127.0.0.1:{port}"
         self.directory = directory / f"data-{number}"
         self.log = directory / f"node-{number}.log"
+        self.log_start = 0
         listeners = f"PLAINTEXT://{self.address}"
         if controller:
             listeners += f",CONTROLLER://127.0.0.1:{controller}"
@@ -41,6 +42,7 @@ class Node:
         return [part for key, value in self.settings.items() for part in ("--set", f"{key}={value}")]
 
     def start(self):
+        self.log_start = self.log.stat().st_size if self.log.exists() else 0
         self.process = subprocess.Popen([str(BINARY), "broker", *self.flags], stderr=open(self.log, "ab"), stdin=subprocess.DEVNULL,
                                         env=os.environ | self.environment)
 
@@ -52,8 +54,8 @@ class Node:
         return self.process is not None and self.process.poll() is None
 
     def is_quorum_leader(self):
-        """Returns whether the node is the quorum leader, according to its latest log message about leadership."""
-        messages = [line for line in self.log.read_text().splitlines() if "leads the quorum" in line]
+        """Returns whether the node is the quorum leader, according to what it has logged since its last start."""
+        messages = [line for line in self.log.read_bytes()[self.log_start:].decode().splitlines() if "leads the quorum" in line]
         return bool(messages) and "no longer" not in messages[-1]
 
 
