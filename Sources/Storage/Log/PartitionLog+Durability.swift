@@ -62,7 +62,11 @@ extension PartitionLog {
             // Capture the view after the byte count, so that it includes all counted bytes, and before writing
             // snapshots, so that all its segments have one.
             let view = view
-            let isDirectorySynced = try writeEpochs(fileSystem) || !needsDirectorySync(view)
+            // A role change can still begin an epoch without records. Writing it would take away the temporary file
+            // that `close(in:)` has left for its batch to rename.
+            let isClosed = durability.withLock { $0.maintenance == .ended && $0.closedAt == view.end }
+            let hasWrittenEpochs = try isClosed ? false : writeEpochs(fileSystem)
+            let isDirectorySynced = hasWrittenEpochs || !needsDirectorySync(view)
             let hasSnapshots = try writeSnapshots(fileSystem)
             return SyncTarget(
                 view: view, end: includesActive ? view.end : view.active.base, bytes: bytes,
