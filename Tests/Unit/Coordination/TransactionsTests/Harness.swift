@@ -140,6 +140,7 @@ extension Harness {
     /// Makes this the coordinator that reads `records` after a failover.
     mutating func failOver(_ records: [TransactionRecord]) {
         runtime = PartitionCoordinator(TransactionCoordinator(TransactionSettings()), maxBatchBytes: 1 << 20)
+        lastBatch = 0
         for record in records { runtime.load(record, ofTransaction: nil, moment: moment) }
         _ = runtime.loaded(moment)
         commit()
