@@ -96,7 +96,7 @@ package struct DelayRequest: Sendable {
         if let ending {
             writer.write(ending.commit)
             writer.write(ending.target)
-            writer.writeInteger(Int8(ending.isCommitted ? 1 : 0))
+            writer.writeInteger(ending.isCommitted ? Int8(1) : 0)
         }
         writer.write(records?.bytes ?? .empty)
         return writer.finishSlice()
