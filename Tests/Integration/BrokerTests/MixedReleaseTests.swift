@@ -160,8 +160,7 @@ import Testing
             #expect(
                 waiting.allSatisfy {
                     ["delayed records", "object storage", "martlet.balance", "mirrors", "message selectors", "atomic"]
-                        .contains(
-                            where: $0.contains)
+                        .contains(where: $0.contains)
                 })
         }
     }

@@ -35,15 +35,16 @@ def test_memory_for_unread_responses_is_bounded(broker):
     martlet(broker, "topic", "create", "many", "--partitions", PARTITIONS, "--timeout", "60s", text=False, timeout=None)
     connections = [socket.create_connection(("127.0.0.1", broker.port)) for _ in range(CONNECTIONS)]
 
-    def response_size():
-        connections[0].sendall(request(0))
-        size = struct.unpack(">i", receive(connections[0], 4))[0]
-        receive(connections[0], size)
+    def response_size(connection):
+        connection.sendall(request(0))
+        size = struct.unpack(">i", receive(connection, 4))[0]
+        receive(connection, size)
         # The responses must add up to far more than the budget. On a slow machine, this many partitions take a moment
         # to appear.
         return size if size * REQUESTS > 4 * MAX_BUFFERED_KIB * 1024 else None
 
-    size = until(response_size, 30, "the partitions are not shown")
+    # Each event loop applies the new metadata by itself.
+    [size] = {until(lambda each=each: response_size(each), 30, "the partitions are not shown") for each in connections[:4]}
     before = broker.resident_kib()
     for connection in connections:
         for number in range(REQUESTS):
