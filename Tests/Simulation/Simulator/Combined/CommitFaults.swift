@@ -83,7 +83,9 @@ package final class CommitFaults {
         expectSuccessfulCommit()
         for topic in allLogs {
             // The commit must be able to succeed without the link between the first two brokers.
-            let leader = fault != .unreachableSource ? anyBroker : brokers[sourceLogs.contains(topic) ? 1 : 2]
+            // An unreachable delay log also holds up the response, and with it the client's next commit.
+            let unreachable = (simulator.seed / CommitFaults.count).isMultiple(of: 2) ? sourceLogs : ["queue.inputs"]
+            let leader = fault != .unreachableSource ? anyBroker : brokers[unreachable.contains(topic) ? 1 : 2]
             if cluster.leader(of: topic) !== leader { _ = cluster.moveLeader(of: topic, to: leader) }
         }
     }
