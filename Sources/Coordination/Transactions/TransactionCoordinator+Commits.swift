@@ -3,6 +3,9 @@
 //
 // Only a producer's latest commit is remembered, and earlier ones are reported as aborted. A broker therefore reuses the
 // producer of a successful commit only after every participant has stored the outcome.
+//
+// A busy producer's completion record is never written, because the record of its next commit replaces it. That saves
+// one log write of three. A coordinator that loads the log in between writes the markers again.
 
 import Basics
 package import CoordinatorKit
@@ -12,11 +15,13 @@ extension TransactionCoordinator {
         -> TransactionResult
     {
         let id = request.id.transactionalId
+        if let last = transactions[id], last.epoch < request.id.epoch { completeWithoutRecord(id, moment: moment) }
         let known =
             transactions[id]
             ?? Transaction(producerId: request.id.producerId, epoch: -1, timeoutMs: 0, at: moment.wallClock)
         let (status, next) = known.applying(request, at: moment.wallClock)
-        guard let next else { return .responding(token, reply: status) }
+        // "Open" decides nothing, so it need not wait for the records of other commits.
+        guard let next else { return .responding(token, reply: status, isImmediate: status == .open) }
         guard status != .open || fits(id, transaction: next) else { return .responding(token, reply: .tooLarge) }
         var result = TransactionResult()
         result.respond(token, reply: status)

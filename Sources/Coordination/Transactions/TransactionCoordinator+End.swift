@@ -53,7 +53,13 @@ extension TransactionCoordinator {
         guard let known = transactions[markers.transactionalId], known.state.isEnding,
             known.producerId == markers.producerId, known.epoch == markers.epoch
         else { return result }
-        emit(markers.transactionalId, transaction: known.completed(moment.wallClock), result: &result, moment: moment)
+        if CommitId.isCommitProducer(known.producerId) {
+            deferCompletion(of: markers.transactionalId, moment: moment)
+        } else {
+            emit(
+                markers.transactionalId, transaction: known.completed(moment.wallClock), result: &result, moment: moment
+            )
+        }
         return result
     }
 }

@@ -66,6 +66,8 @@ package struct TransactionCoordinator: CoordinatorCore {
     static let abortInterval: Duration = .seconds(1)
     /// The least time for which the outcome of an atomic commit is kept, for participants that are offline.
     static let minCommitRetention: Duration = .seconds(7 * 86_400)
+    /// How long the completion record of an atomic commit waits for its producer's next commit.
+    static let completionDelay: Duration = .seconds(1)
 
     package private(set) var transactions: [String: Transaction] = [:]
     /// The number of transactional IDs in each state. Their sum is `transactions.count`.
@@ -78,6 +80,8 @@ package struct TransactionCoordinator: CoordinatorCore {
     private var decided: [String] = []
     /// Transactional IDs whose prepare record is not committed yet, with its batch number, oldest first.
     private var uncommitted: [(batch: UInt64, transactionalId: String)] = []
+    /// The atomic commits whose markers are written, but whose completion is not recorded yet.
+    private var completable: Set<String> = []
     private var effects: [TransactionEffect] = []
     private var expirySweep = ExpirySweep()
 
@@ -120,6 +124,16 @@ package struct TransactionCoordinator: CoordinatorCore {
         let (age, didOverflow) = moment.wallClock.milliseconds.subtractingReportingOverflow(transaction.startMs)
         deadlines.set(
             id, instant: moment.now + .milliseconds(didOverflow ? 0 : min(max(0, timeout - max(0, age)), timeout)))
+    }
+
+    mutating func deferCompletion(of id: String, moment: Moment) {
+        completable.insert(id)
+        deadlines.set(id, instant: moment.now + TransactionCoordinator.completionDelay)
+    }
+
+    /// Call only before emitting another record for `id`.
+    mutating func completeWithoutRecord(_ id: String, moment: Moment) {
+        if completable.remove(id) != nil { replace(id, with: transactions[id]?.completed(moment.wallClock)) }
     }
 
     package mutating func recorded(in number: UInt64) {
@@ -227,6 +241,9 @@ package struct TransactionCoordinator: CoordinatorCore {
         var overdue: [String] = []
         while let id = deadlines.popDue(moment.now) { overdue.append(id) }
         for id in overdue {
+            if completable.remove(id) != nil, let ended = transactions[id] {
+                emit(id, transaction: ended.completed(moment.wallClock), result: &result, moment: moment)
+            }
             guard let transaction = transactions[id], transaction.state == .ongoing else { continue }
             effects.append(.abort(transactionalId: id, start: transaction.startMs))
             deadlines.set(id, instant: moment.now + TransactionCoordinator.abortInterval)

@@ -6,8 +6,8 @@ import KafkaProtocol
 import Testing
 import Transactions
 
-private let first = CommitId(producerId: 7, epoch: 0)
-private let second = CommitId(producerId: 7, epoch: 2)
+private let first = CommitId(allocatedId: 7, variant: 0)
+private let second = CommitId(producerId: first.producerId, epoch: 2)
 
 extension Harness {
     fileprivate mutating func send(_ step: CommitRequest.Step, _ id: CommitId = first) -> CommitStatus? {
@@ -35,6 +35,20 @@ extension Harness {
         #expect(harness.send(.query) == .aborted)
     }
 
+    @Test func `only a producer's last commit gets a completion record`() {
+        var harness = Harness()
+        for id in [first, second] {
+            #expect([.begin, .commit].map { harness.send($0, id) } == [.open, .committed])
+            harness.performEffects()
+        }
+        let states = { harness.records.map { $0.value.flatMap { TransactionState(rawValue: $0.transactionStatus) } } }
+        #expect(states() == [.ongoing, .prepareCommit, .ongoing, .prepareCommit])
+        harness.advanceClock(1000)
+        #expect(states().dropFirst(4) == [.completeCommit])
+        harness.failOver(harness.records)
+        #expect(harness.send(.query, second) == .committed)
+    }
+
     @Test func `a query that arrives first aborts the commit durably`() {
         var harness = Harness()
         #expect(harness.send(.query) == .aborted)
@@ -57,7 +71,7 @@ extension Harness {
 
     @Test func `clients cannot end a commit`() {
         var harness = Harness()
-        let producer = ProducerIdentity(id: 7, epoch: 0)
+        let producer = ProducerIdentity(id: first.producerId, epoch: 0)
         #expect(harness.send(.begin) == .open)
         #expect(harness.initProducerId(first.transactionalId).errorCode == .transactionalIdAuthorizationFailed)
         #expect(harness.add([0], producer, to: first.transactionalId) == .invalidRequest)
