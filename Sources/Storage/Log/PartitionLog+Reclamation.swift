@@ -4,7 +4,10 @@
 //
 // The replacement keeps the data from which a follower or crash recovery rebuilds the log's state:
 //
-// - All transaction markers, because a lagging follower may have the records of any transaction.
+// - The marker and abort index entry of each transaction that may still have a batch in this log.
+// - The last of each producer's consecutive markers with the same outcome. A lagging follower or mirror may have the
+//   records of any transaction without its marker. It ends that transaction at the producer's next remaining marker,
+//   which therefore must exist and have the same outcome.
 // - The headers of each producer's cached batches, for duplicate detection.
 // - The header of each leader epoch's first batch.
 // - The header of the last batch. Startup treats a gap between two segments as lost records.
@@ -123,6 +126,7 @@ extension PartitionLog {
             }
         }
         try filter.finish(&output)
+        aborted.removeAll { filter.removedAborts.contains($0.lastOffset) }
         guard !output.isOversized else { throw .malformed(path: old[0].path(.log), reason: "the segment is too large") }
         guard output.isChanged || old.count > 1 else {
             old[0].reclamation = .emptied
@@ -135,11 +139,27 @@ extension PartitionLog {
 
 /// Writes the remains of consecutive segments.
 private struct ReclamationFilter {
+    /// Limits the memory of `unwritten`. A marker that has been written stays, even if a later one supersedes it.
+    private static let maxUnwrittenBatches = 10_000
+
+    /// A producer's previous batch, among its markers and the batches that are kept.
+    private enum Previous {
+        /// `isRemovable` means that no batch of the marker's transaction remains.
+        case marker(Offset, isCommit: Bool, isRemovable: Bool)
+        case data
+    }
+
     /// The last offsets of the producers' cached batches.
     private let cachedBatches: Set<Offset>
     private var epoch: LeaderEpoch?
-    /// The previous batch, if it was not written.
+    /// The previous batch, if it was not kept.
     private var omitted: RecordBatch?
+    /// The kept batches by last offset, while later markers can still supersede the markers among them.
+    private var unwritten: [Offset: RecordBatch] = [:]
+    /// By producer ID. A producer without an entry may have begun a transaction in an earlier segment.
+    private var previous: [Int64: Previous] = [:]
+    /// The offsets of the abort markers that were removed.
+    private(set) var removedAborts: Set<Offset> = []
 
     init(_ states: ProducerStates) {
         cachedBatches = Set(states.producers.lazy.flatMap(\.value.batches).map(\.lastOffset))
@@ -156,25 +176,56 @@ private struct ReclamationFilter {
                     reason: "offset \(header.lastOffset) belongs to a later segment")
             }
             if omitted != nil || !header.isReclaimedForm { output.isChanged = true }
-            let isKept = header.isControl || header.leaderEpoch != epoch || cachedBatches.contains(header.lastOffset)
-            epoch = header.leaderEpoch
-            omitted = isKept ? nil : batch
-            if isKept { try write(batch, to: &output) }
+            let startsEpoch = exchange(&epoch, with: header.leaderEpoch) != header.leaderEpoch
+            guard header.isControl || startsEpoch || cachedBatches.contains(header.lastOffset) else {
+                omitted = batch
+                continue
+            }
+            omitted = nil
+            if header.isControl {
+                let hasRemoved = removeMarker(supersededBy: batch, startsEpoch: startsEpoch)
+                if hasRemoved { output.isChanged = true }
+            } else if header.isTransactional {
+                previous[header.producerId] = .data
+            }
+            keep(batch)
+            if unwritten.count >= ReclamationFilter.maxUnwrittenBatches { try write(to: &output) }
         }
         guard let cause = scanner.cause else { return }
         throw .corrupt(path: segment.path(.log), position: scanner.position, reason: cause.description)
     }
 
-    func finish(_ output: inout CleanedSegment) throws(StorageError) {
-        if let omitted { try write(omitted, to: &output) }
+    mutating func finish(_ output: inout CleanedSegment) throws(StorageError) {
+        if let omitted { keep(omitted) }
+        try write(to: &output)
     }
 
-    private func write(_ batch: RecordBatch, to output: inout CleanedSegment) throws(StorageError) {
+    /// Records a control batch. Returns whether it has made its producer's previous marker unnecessary.
+    private mutating func removeMarker(supersededBy batch: RecordBatch, startsEpoch: Bool) -> Bool {
+        let header = batch.header
+        guard let marker = TransactionMarker(batch) else { return false }
+        let before = previous[header.producerId]
+        let followsMarker = if case .marker? = before { true } else { false }
+        previous[header.producerId] = .marker(
+            header.lastOffset, isCommit: marker.isCommit, isRemovable: followsMarker && !startsEpoch)
+        guard case .marker(let offset, marker.isCommit, isRemovable: true)? = before, unwritten[offset] != nil else {
+            return false
+        }
+        unwritten[offset] = nil
+        if !marker.isCommit { removedAborts.insert(offset) }
+        return true
+    }
+
+    private mutating func keep(_ batch: RecordBatch) {
         // Copy a marker, because its slice would keep the scanner's whole block in memory.
         guard let remains = RecordBatch(batch.header.isControl ? batch.bytes.copied() : batch.emptied()) else {
             preconditionFailure("failed to parse a newly encoded batch")
         }
-        try output.append(remains)
+        unwritten[batch.header.lastOffset] = remains
+    }
+
+    private mutating func write(to output: inout CleanedSegment) throws(StorageError) {
+        for (_, batch) in exchange(&unwritten, with: [:]).sorted(by: { $0.key < $1.key }) { try output.append(batch) }
     }
 }
 

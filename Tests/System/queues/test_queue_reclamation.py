@@ -163,6 +163,46 @@ def test_aborted_record_stays_hidden_when_the_segment_of_its_marker_is_reclaimed
     until(lambda: stored(node) == [OLD, NEW])
 
 
+def test_markers_of_commits_are_reclaimed_behind_an_unacked_message(node):
+    channel, worker = open_channel(node), connect(node).channel()
+    hold(channel, OLD)
+    worker.queue_declare("other", durable=True)
+    worker.tx_select()
+    for _ in range(300):
+        worker.basic_publish("", "jobs", LARGE[:1000])
+        worker.basic_publish("", "other", "x")
+        worker.tx_commit()
+    channel.basic_publish("", "jobs", LARGE)
+    channel.queue_purge("jobs")
+    # The first segment stays. The other 200 markers would take 15 KB.
+    wait_for_size(node, SEGMENT + 8000)
+    node.kill()
+    subprocess.run([BINARY, "log", "verify", node.directory], check=True, timeout=60)
+    node.start()
+    assert drain(open_channel(node), "jobs") == [OLD]
+
+
+def test_aborted_records_are_reclaimed_behind_a_waiting_message(node):
+    configure(node, f"martlet.queue.max.bytes={3 * SEGMENT + 1000}", "martlet.queue.overflow=reject")
+    channel = open_channel(node)
+    channel.basic_publish("", "jobs", OLD)
+    producer = Producer({"bootstrap.servers": node.address, "transactional.id": "t", "log_level": 0})
+    producer.init_transactions(60)
+    for _ in range(4):
+        producer.begin_transaction()
+        producer.produce(TOPIC, LARGE)
+        producer.flush(60)
+        producer.abort_transaction(60)
+    wait_for_size(node)
+    # The reclaimed bytes must not be deducted from the backlog.
+    for _ in range(3):
+        channel.basic_publish("", "jobs", LARGE)
+    assert martlet(node, "produce", TOPIC, "--timeout", "1s", input=LARGE, check=False).returncode != 0
+    node.kill()
+    node.start()
+    assert stored(node) == drain(open_channel(node), "jobs") == [OLD] + [LARGE] * 3
+
+
 def test_byte_limit_applies_after_reclamation(node):
     configure(node, f"martlet.queue.max.bytes={3 * SEGMENT}", "martlet.queue.overflow=reject")
     channel = open_channel(node)

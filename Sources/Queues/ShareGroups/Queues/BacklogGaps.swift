@@ -18,6 +18,7 @@ import ReplicaManagement
 
 final class BacklogGaps {
     private static let bytesPerRange = 48
+    private static let minLargeGapBytes = 64 << 10
     private static let retryDelay = Duration.seconds(2)
 
     /// Owns this object. Pending callbacks capture it strongly.
@@ -53,6 +54,29 @@ final class BacklogGaps {
     /// The length of the gap at the head of the backlog, or 0 if a message comes first.
     var leadingCount: Int64 {
         (ranges.first?.offsets).map { $0.lowerBound == partition.window.firstWaiting ? Int64($0.count) : 0 } ?? 0
+    }
+
+    func gap(containing offset: Int64) -> OffsetGap? {
+        var candidates = ranges.startIndex..<ranges.endIndex
+        while !candidates.isEmpty {
+            let middle = candidates.lowerBound + candidates.count / 2
+            let gap = ranges[middle]
+            guard !gap.offsets.contains(offset) else { return gap }
+            candidates =
+                offset < gap.offsets.lowerBound ? candidates.lowerBound..<middle : middle + 1..<candidates.upperBound
+        }
+        return nil
+    }
+
+    /// The gaps that contain a segment's base offset and had a significant size when they were scanned, ascending.
+    func largeGaps(atStartOf segments: [Segment]) -> [OffsetGap] {
+        guard byteCount >= BacklogGaps.minLargeGapBytes else { return [] }
+        var found: [OffsetGap] = []
+        for segment in segments where segment.base.rawValue >= found.last?.offsets.upperBound ?? 0 {
+            guard let gap = gap(containing: segment.base.rawValue) else { continue }
+            if gap.byteCount >= BacklogGaps.minLargeGapBytes { found.append(gap) }
+        }
+        return found
     }
 
     /// Brings `count` up to date, as far as that is possible without the thread pool.

@@ -1,6 +1,8 @@
 // Tracks the offset ranges that a share group has finished after its oldest unfinished record, and since when.
 // `QueueRetention` reports them once `martlet.queue.keep.ms` has passed, and the replicas then reclaim their segments.
 //
+// Offsets without a message, such as aborted sends, count as finished even if delivery has not reached them.
+//
 // Only ranges that contain a segment's base offset can cover a segment. The cost therefore depends on the number of
 // segments, however fragmented the acknowledgements are.
 
@@ -15,12 +17,18 @@ struct FinishedRanges {
 
     var oldestSampleTime: Instant? { samples.first?.time }
 
-    mutating func sample(_ window: SharePartition, segments: [Segment], at now: Instant) {
+    mutating func sample(_ window: SharePartition, gaps: BacklogGaps?, log: PartitionLog.ReadView, at now: Instant) {
         var ranges: [Range<Offset>] = []
-        for segment in segments.prefix(while: { $0.base.rawValue < window.endOffset })
-        where segment.base >= ranges.last?.upperBound ?? .zero {
-            guard let range = window.finishedRange(around: segment.base.rawValue) else { continue }
-            ranges.append(Offset(range.lowerBound)..<Offset(range.upperBound))
+        let limit = max(window.endOffset, gaps?.scannedEnd ?? 0)
+        for (index, segment) in log.segments.enumerated().prefix(while: { $1.base.rawValue < limit }) {
+            let previousEnd = ranges.last?.upperBound ?? .zero
+            guard segment.base >= previousEnd else { continue }
+            let base = segment.base.rawValue
+            let end = index + 1 < log.segments.count ? log.segments[index + 1].base : log.end
+            // Many segments begin with a transaction marker, which alone frees nothing.
+            let gap = (gaps?.gap(containing: base)?.offsets).flatMap { $0.upperBound >= end.rawValue ? $0 : nil }
+            guard let range = window.finishedRange(around: base) ?? gap else { continue }
+            ranges.append(max(previousEnd, Offset(range.lowerBound))..<Offset(range.upperBound))
         }
         if !ranges.isEmpty, ranges != samples.last?.ranges ?? reclaimable { samples.append((ranges, now)) }
     }

@@ -115,9 +115,13 @@ final class QueueRetention {
         let backlog = [partition.window.firstWaiting, partition.window.backlogStart, end]
         guard backlog != measured else { return }
         measured = backlog
+        // Reclamation changes the size of these gaps, so measure around them instead of subtracting their bytes.
+        let reclaimable = gaps?.largeGaps(atStartOf: log.view.segments) ?? []
+        let waiting = partition.window.waitingRanges(below: end, maxRuns: BacklogMeasurement.maxRuns)
         let measurement = BacklogMeasurement(
-            log: log, ranges: partition.window.waitingRanges(below: end, maxRuns: BacklogMeasurement.maxRuns),
-            end: Offset(end), gapBytes: gaps?.byteCount ?? 0, dropLimit: dropLimit, lastDecoded: lastDecoded)
+            log: log, ranges: waiting.excluding(reclaimable), end: Offset(end),
+            gapBytes: reclaimable.reduce(gaps?.byteCount ?? 0) { $0 - $1.byteCount }, dropLimit: dropLimit,
+            lastDecoded: lastDecoded)
         if let outcome = measurement.run(.memoryOnly) { apply(outcome) } else { measureOnPool(measurement) }
     }
 
@@ -152,12 +156,12 @@ final class QueueRetention {
     private var markInterval: Duration { max(queue.processedRetention / 8, .milliseconds(500)) }
 
     private func sampleFinishedRanges() {
-        finishedRanges.sample(partition.window, segments: log.view.segments, at: now)
+        finishedRanges.sample(partition.window, gaps: partition.updatedGaps(), log: log.view, at: now)
         scheduleTimer()
     }
 
     private func recordCompletion() {
-        if partition.window.counts.complete > 0 { sampleTimer.set(now + markInterval) }
+        if partition.window.counts.complete > 0 || partition.gapCount > 0 { sampleTimer.set(now + markInterval) }
         let start = Offset(partition.window.startOffset)
         guard start > completionMarks.last?.offset ?? progress.deletableEnd, start > log.startOffset else { return }
         if let last = completionMarks.last, last.time > now {
@@ -218,5 +222,24 @@ final class QueueRetention {
         progress.reclaimableRanges = []
         retryTime = now + QueueRetention.checkInterval
         partition.update()
+    }
+}
+
+extension [Range<Int64>] {
+    /// Both the ranges and `gaps` must be ascending and disjoint.
+    fileprivate func excluding(_ gaps: [OffsetGap]) -> [Range<Int64>] {
+        var gaps = gaps[...]
+        var parts: [Range<Int64>] = []
+        for range in self {
+            var next = range.lowerBound
+            while let gap = gaps.first?.offsets, gap.lowerBound < range.upperBound {
+                if next < gap.lowerBound { parts.append(next..<gap.lowerBound) }
+                next = Swift.max(next, gap.upperBound)
+                guard gap.upperBound <= range.upperBound else { break }
+                gaps.removeFirst()
+            }
+            if next < range.upperBound { parts.append(next..<range.upperBound) }
+        }
+        return parts
     }
 }

@@ -89,6 +89,37 @@ import Testing
         Issue.record("reclamation never completed")
     }
 
+    @Test func `a follower at any offset keeps the outcome of transactions whose markers are reclaimed`() throws {
+        let directory = Directory()
+        let log = try openLog(directory.path + "/leader", configuration).log
+        // Transaction N has its record at offset 2N, and its marker at the next one.
+        let outcomes = Array("ccaaaaccccccaccaaaacccca").map { $0 == "c" }
+        for (number, isCommit) in outcomes.enumerated() {
+            let epoch = Int16(2 * number)
+            _ = try log.append([makeTransactional(["\(number)"], (1, epoch, 0))], epoch: 0)
+            _ = try log.append([makeMarker((1, epoch + 1), isCommit: isCommit)], epoch: 0)
+        }
+        try log.sync()
+        let original = try batches(log)
+        for end in [Int64(20), 44] { try reclaim(log, below: end) }
+        let remaining = try batches(log)
+        #expect(remaining.count(where: \.header.isControl) <= 14)
+        for end in original.indices {
+            let copy = try openLog(directory.path + "/\(end)", configuration).log
+            let rest = remaining.filter { $0.header.baseOffset.rawValue >= end }
+            var plan = copy.planReplicated(original[..<end] + rest, at: Instant(nanoseconds: 0))
+            try copy.write(&plan)
+            copy.publish(plan)
+            for replica in [log, copy, try openLog(copy.directory, configuration, isClean: false).log] {
+                #expect(replica.producers.oldestOpenTime == nil)
+                for header in try batches(replica).map(\.header) where !header.isControl && header.recordCount > 0 {
+                    let aborted = try replica.abortedTransactions(in: header.baseOffset..<header.nextOffset)
+                    #expect(aborted.isEmpty == outcomes[Int(header.baseOffset.rawValue) / 2])
+                }
+            }
+        }
+    }
+
     @Test func `a truncation invalidates the ranges`() throws {
         let directory = Directory()
         let log = try openLog(directory.path, configuration).log
