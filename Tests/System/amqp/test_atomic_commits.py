@@ -2,6 +2,7 @@
 import concurrent.futures
 import contextlib
 import itertools
+import signal
 import threading
 
 import pika
@@ -289,6 +290,32 @@ def test_commits_within_one_queue_need_no_transaction(amqp):
 def test_clients_cannot_use_the_transactional_ids_of_commits(amqp):
     with pytest.raises(KafkaException, match="TRANSACTIONAL_ID_AUTHORIZATION_FAILED"):
         Producer({"bootstrap.servers": amqp.address, "transactional.id": "__martlet-commit-0"}).init_transactions(60)
+    refused = martlet(amqp, "transaction", "abort", "__martlet-commit-0", check=False)
+    assert refused.returncode == 1 and "AMQP and JMS clients" in refused.stderr and "cluster health" in refused.stderr
+
+
+@pytest.mark.release
+def test_a_commit_cannot_acknowledge_a_message_that_went_to_another_consumer(tmp_path):
+    cluster = AmqpCluster(tmp_path, has_links=False)
+    try:
+        cluster.restart_stopped_nodes()
+        leader, home, _ = cluster.declare("jobs")
+        rival, worker = cluster.channel(leader), pika.BlockingConnection(address(home)).channel()
+        publish(rival, "jobs", "x")
+        worker.tx_select()
+        worker.basic_ack(worker.basic_get("jobs")[0].delivery_tag)
+        home.process.send_signal(signal.SIGSTOP)
+        try:
+            until(lambda: rival.basic_get("jobs")[0], 60)
+        finally:
+            home.process.send_signal(signal.SIGCONT)
+        cluster.settle()
+        with pytest.raises(ChannelClosedByBroker, match="nothing was stored.* has returned to"):
+            worker.tx_commit()
+        rival.basic_nack(0, multiple=True)
+        assert until(lambda: drain(rival, "jobs")) == ["x"]
+    finally:
+        cluster.end()
 
 
 @pytest.mark.release

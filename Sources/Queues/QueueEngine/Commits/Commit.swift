@@ -163,7 +163,7 @@ package final class Commit {
             if let refusal { return handle(refusal) }
             switch plan.method(in: engine) {
             case .oneBatch(let target): storeBatch(for: target)
-            case .oneStateWrite: storeDispositions()
+            case .oneStateWrite(let source): storeDispositions(of: source)
             case .transaction: runTransaction()
             case .stepwise: publish(runs[...]) { self.settleInputs(after: $0) { self.finish(nil) } }
             }
@@ -191,10 +191,28 @@ package final class Commit {
         }
     }
 
-    private func storeDispositions() {
-        willSettle()
-        for input in inputs { input.channel.settleTogether(input.settlements) }
-        flushInputs(then: publishTransientPart)
+    private func storeDispositions(of source: CommitPlan.Source) {
+        engine.proxy(of: source.queue).withHandle {
+            $0.commit(source, completion: $1)
+        } completion: { [self] (reply: QueueHandle.Reply) in
+            switch reply {
+            case .responded(let response) where response.rejection == .unknownOutcome:
+                abandonInDoubt("another consumer may have acknowledged its messages in \(source.queue.title)")
+            case .responded(let response) where response.rejection != nil: handle(.lostInput(of: source.queue))
+            case .timedOut: abandonInDoubt("the leader of \(source.queue.title) is unavailable")
+            case .responded, .queueDeleted:
+                willSettle()
+                for input in inputs { input.channel.settleUnstored(input.settlements) }
+                flushInputs(then: publishTransientPart)
+            }
+        }
+    }
+
+    /// Closes the connection, because an error would tell the client that the commit has had no effect.
+    private func abandonInDoubt(_ cause: String) {
+        let reason = "the outcome of a commit is unknown, because \(cause)"
+        client.forceClose(reason)
+        abandon(.incomplete(reason: reason))
     }
 
     private func runTransaction() {

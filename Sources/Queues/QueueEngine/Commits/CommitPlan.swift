@@ -34,7 +34,7 @@ struct CommitPlan {
     enum Method {
         case oneBatch(Target)
         /// The commit only settles messages of one queue, which stores that in one write.
-        case oneStateWrite
+        case oneStateWrite(Source)
         case transaction
         /// Publishes the messages, and then settles the inputs. This is atomic for one scheduled message, and enough for
         /// temporary queues. It also serves all commits while a node lacks `ClusterFeature.atomicCommits`.
@@ -106,7 +106,7 @@ struct CommitPlan {
                 source.rejected.isEmpty
                 && source.acknowledged.allSatisfy { $0.consumer == source.acknowledged[0].consumer }
             let fitsOneCall = isUniform && inputCount < QueueHandle.maxDispositionBatch
-            return inputCount == 1 || fitsOneCall ? .oneStateWrite : .transaction
+            return inputCount == 1 || fitsOneCall ? .oneStateWrite(source) : .transaction
         }
         return scheduled.isEmpty || copyCount == 1 ? .stepwise : .transaction
     }
@@ -132,6 +132,10 @@ enum CommitRefusal: Comparable, Sendable {
     case final(reason: String)
     /// An input has gone back to its queue, so no attempt can succeed.
     case lostInput(reason: String)
+
+    static func lostInput(of queue: QueueDefinition) -> CommitRefusal {
+        .lostInput(reason: "an acknowledged message has returned to \(queue.title)")
+    }
 
     static func timedOut(waitingFor queue: QueueDefinition) -> CommitRefusal {
         .transient(reason: "timed out waiting for the leader of \(queue.title)")

@@ -91,7 +91,7 @@ final class CommitTransaction {
                 case .busy: completion(.transient(reason: "\(queue.title) is waiting for other commits"))
                 case .full:
                     completion(.final(reason: "too many scattered messages of \(queue.title) are acknowledged at once"))
-                default: completion(.lostInput(reason: "an acknowledged message has returned to \(queue.title)"))
+                default: completion(.lostInput(of: queue))
                 }
             }
         }

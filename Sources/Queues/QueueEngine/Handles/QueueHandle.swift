@@ -44,7 +44,7 @@ package final class QueueHandle {
 
     private struct PendingRequest {
         let number: Int64
-        let request: QueueRequest
+        var request: QueueRequest
         /// Number of publishes that must complete first, so clients read their own writes. Ignored while the appender
         /// is stalled.
         let precedingPublishCount: Int
@@ -142,7 +142,7 @@ package final class QueueHandle {
         }
         let precedingPublishCount: Int =
             switch request {
-            case .sync, .flush, .read, .prepare, .endCommit, .awaitVisible: 0
+            case .sync, .flush, .read, .prepare, .endCommit, .awaitVisible, .commit: 0
             default: appender.addedCount
             }
         pendingRequests.append(
@@ -220,16 +220,23 @@ package final class QueueHandle {
 
     // MARK: Commits
 
-    /// Settles fewer than `maxDispositionBatch` messages of one consumer in one call, which the leader stores as a whole.
-    func settleTogether(_ receipts: [DeliveryReceipt], as disposition: Disposition) {
-        sendDispositions()
-        for receipt in receipts { settle(receipt, as: disposition) }
+    /// Settles fewer than `maxDispositionBatch` messages of one consumer in one state write. They stay unacked here until
+    /// the leader has responded, so a later leader checks them again instead of replaying their dispositions.
+    func commit(_ source: CommitPlan.Source, completion: @escaping (Reply) -> Void) {
+        guard !isTruncated(source) else { return completion(.responded(QueueResponse(rejection: .notHeld))) }
+        let receipts = source.acknowledged + source.rejected
+        var ids = IdList()
+        for receipt in receipts { ids.append(receipt.ids) }
+        let commit = SingleWriteCommit(ids, consumer: receipts[0].consumer, isRejection: !source.rejected.isEmpty)
+        sendRequest(.commit(commit), within: QueueHandle.timeout * 2, completion: completion)
+    }
+
+    private func isTruncated(_ source: CommitPlan.Source) -> Bool {
+        (source.acknowledged + source.rejected).contains { validEnd(of: $0) < $0.ids.upperBound }
     }
 
     func prepare(_ source: CommitPlan.Source, in commit: CommitId, completion: @escaping (Reply) -> Void) {
-        guard (source.acknowledged + source.rejected).allSatisfy({ validEnd(of: $0) == $0.ids.upperBound }) else {
-            return completion(.responded(QueueResponse(rejection: .notHeld)))
-        }
+        guard !isTruncated(source) else { return completion(.responded(QueueResponse(rejection: .notHeld))) }
         let prepared = PreparedCommit(
             commit, acknowledged: source.acknowledged.map(\.ids), rejected: source.rejected.map(\.ids))
         sendRequest(.prepare(prepared), completion: completion)
@@ -315,7 +322,12 @@ package final class QueueHandle {
                     unackedDeliveries: unacked.sorted,
                     unpersistedDispositions: unpersistedDispositions.all,
                     deliveryEpoch: engine.peers.supportsQueueRecovery(newLocation.node) ? deliveryEpoch : nil)))
-        for index in pendingRequests.indices { pendingRequests[index].isSent = false }
+        for index in pendingRequests.indices where pendingRequests[index].isSent {
+            pendingRequests[index].isSent = false
+            guard case .commit(var commit) = pendingRequests[index].request else { continue }
+            commit.isRetry = true
+            pendingRequests[index].request = .commit(commit)
+        }
         markDue()
     }
 
@@ -406,6 +418,12 @@ package final class QueueHandle {
             if !isStream { orderedConsumers.add(options) }
         }
         if case .get = pending.request { response.delivery = response.delivery.map { trackUnacked($0, consumer: nil) } }
+        if case .commit(let commit) = pending.request, response.rejection == nil {
+            for ids in commit.ids.ranges {
+                orderedConsumers.countUnacked(-unacked.remove(ids, consumer: commit.consumer), by: commit.consumer)
+            }
+            updateReservedMemory()
+        }
         pending.completion(.responded(response))
     }
 
@@ -423,6 +441,12 @@ package final class QueueHandle {
             orderedConsumers.countUnacked(-unacked.remove(end..<Int64.max, consumer: consumer), by: consumer)
         }
         unpersistedDispositions.removeAll(from: end)
+        // Sent again, these commits would refer to the new messages at the same offsets.
+        for pending in pendingRequests {
+            guard case .commit(let commit) = pending.request, commit.ids.ranges.contains(where: { $0.upperBound > end })
+            else { continue }
+            receive(QueueResponse(rejection: .unknownOutcome), number: pending.number)
+        }
     }
 
     /// Completes all publishes and requests.

@@ -137,6 +137,11 @@ package struct PeerMessageReader {
             )
         case 11: try .endCommit(reader.readCommitId(), isCommitted: number() == 1)
         case 12: try .awaitVisible(reader.readCommitId())
+        case 13:
+            try .commit(
+                SingleWriteCommit(
+                    IdList(list { try $0.id() }), consumer: consumer(), isRejection: number() == 1,
+                    isRetry: number() == 1))
         default: throw MalformedPeerMessage()
         }
     }
@@ -338,6 +343,10 @@ extension ByteWriter {
         case .awaitVisible(let commit):
             put(12)
             write(commit)
+        case .commit(let commit):
+            put(counts: 13, commit.ids.count)
+            for id in commit.ids.ids { put(id) }
+            put(commit.consumer ?? 0, commit.isRejection ? 1 : 0, commit.isRetry ? 1 : 0)
         }
     }
 

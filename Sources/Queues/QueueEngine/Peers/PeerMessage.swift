@@ -126,6 +126,26 @@ package enum QueueRequest: Sendable {
     case endCommit(CommitId, isCommitted: Bool)
     /// Completes when consumers can see the commit's messages, or after a few seconds.
     case awaitVisible(CommitId)
+    /// Completes when the dispositions are stored. Rejected with `.notHeld` if the consumer has lost one of the messages,
+    /// and with `.unknownOutcome` if either an earlier attempt or another consumer may have settled them.
+    case commit(SingleWriteCommit)
+}
+
+/// A commit that only acknowledges messages of one consumer, or rejects one message.
+package struct SingleWriteCommit: Sendable {
+    package let ids: IdList
+    /// Nil for the messages of gets.
+    package let consumer: Int64?
+    package let isRejection: Bool
+    /// The request was also sent in an earlier attachment, and may have taken effect.
+    package var isRetry: Bool
+
+    package init(_ ids: IdList, consumer: Int64?, isRejection: Bool, isRetry: Bool = false) {
+        self.ids = ids
+        self.consumer = consumer
+        self.isRejection = isRejection
+        self.isRetry = isRetry
+    }
 }
 
 /// The messages that a commit adds to one queue.
@@ -164,6 +184,7 @@ package struct QueueResponse: Sendable {
         case diskFull
         case notHeld
         case busy
+        case unknownOutcome
     }
 
     package var readyCount = 0

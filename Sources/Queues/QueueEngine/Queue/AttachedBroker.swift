@@ -17,6 +17,8 @@ package final class AttachedBroker {
     var supportsCommitChecks = true
     /// False once the broker has reattached or been dropped.
     fileprivate(set) var isAttached = true
+    /// The broker attached to a new leader in time, so that leader has given none of its messages to others.
+    var hasAttachedBeforeDelivery = false
     /// Unacked messages per consumer, as the attached broker sees them. Excludes gets.
     private(set) var unackedCounts: [Int64: Int] = [:]
     /// The number of acks and rejects received. `storedCount` of them have been confirmed to the broker as stored.
@@ -26,6 +28,8 @@ package final class AttachedBroker {
     var rejections: [Int64: Int] = [:]
     /// Flush requests, each waiting until `count` dispositions are stored.
     var flushRequests: [(count: Int, number: Int64)] = []
+    /// Commit requests, each waiting until its message has left `rejections`.
+    var rejectingCommits: [(id: Int64, number: Int64)] = []
 
     package init(_ node: NodeId, attachmentEpoch: Int64, supportsDisplacement: Bool, resetCount: Int = 0) {
         self.node = node

@@ -16,6 +16,7 @@ extension WorkQueue {
         case prepare(PreparedCommit, Reply)
         case endCommit(CommitId, isCommitted: Bool, Reply)
         case commitStatus(CommitId, CommitStatus?)
+        case commit(SingleWriteCommit, Reply)
         /// The remaining steps of an attachment or a loss.
         case restore(ArraySlice<(ref: MessageRef, consumer: Int64?)>, AttachedBroker)
         case replay(ArraySlice<(id: Int64, Disposition)>, AttachedBroker)
@@ -31,6 +32,9 @@ extension WorkQueue {
             case .prepare(let commit, let reply): prepare(commit, reply: reply)
             case .endCommit(let id, let isCommitted, let reply): end(id, isCommitted: isCommitted, reply: reply)
             case .commitStatus(let id, let status): apply(status, to: id)
+            case .commit(let commit, let reply):
+                apply(commit, reply: reply)
+                count += commit.ids.count
             case .call(.attach(let attachment), let broker): attach(broker, with: attachment)
             case .restore(let deliveries, let broker): count += restore(deliveries, of: broker)
             case .replay(let dispositions, let broker): count += replay(dispositions, of: broker)
@@ -62,6 +66,7 @@ extension WorkQueue {
 
     /// Replaces a broker's state. Requeues the messages that it no longer reports as unacked.
     private func attach(_ broker: AttachedBroker, with attachment: Attachment) {
+        broker.hasAttachedBeforeDelivery = !hasFinishedReattach
         let active = hasFinishedReattach ? consumers.first : nil
         _ = removeConsumers(of: broker.node)
         for options in attachment.consumers {

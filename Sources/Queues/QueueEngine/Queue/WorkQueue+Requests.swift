@@ -76,7 +76,7 @@ extension WorkQueue {
             guard !store.isCounting else { return false }
             reply.response.rejection = .full
         case .findMessage, .awaitVisible: preconditionFailure("this request does not involve the queue's state")
-        case .prepare, .endCommit: preconditionFailure("the steps of a commit belong among the changes")
+        case .prepare, .endCommit, .commit: preconditionFailure("the steps of a commit belong among the changes")
         case .read where broker.defersDeadLetters && !store.admitsDeadLetter(isRetry: false):
             reply.response.rejection = .diskFull
         case .read(let id):

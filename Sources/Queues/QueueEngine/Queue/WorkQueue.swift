@@ -109,6 +109,7 @@ package final class WorkQueue {
     var appends = AppendState()
     var flushes = FlushState()
     var commits = CommitState()
+    var recentSingleWrites = RecentRequests()
     var deadLetters = DeadLetterState()
     var usage: UsageState
     /// The last message that had to wait at the head.
@@ -184,6 +185,8 @@ package final class WorkQueue {
             changes.append(.prepare(commit, Reply(broker: broker, number: number)))
         case .request(let number, .endCommit(let id, let isCommitted)):
             changes.append(.endCommit(id, isCommitted: isCommitted, Reply(broker: broker, number: number)))
+        case .request(let number, .commit(let commit)):
+            changes.append(.commit(commit, Reply(broker: broker, number: number)))
         case .append, .request: requests.append((call, broker))
         case .attach, .settle, .cancel, .detachDelivery, .setPrefetch: changes.append(.call(call, broker))
         }

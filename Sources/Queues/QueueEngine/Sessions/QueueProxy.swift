@@ -71,11 +71,6 @@ package final class QueueProxy {
         engine.mailbox.send(.settle(queue, receipt, disposition), to: handleLoop)
     }
 
-    func settleTogether(_ receipts: [DeliveryReceipt], as disposition: Disposition) {
-        if let handle { return handle.settleTogether(receipts, as: disposition) }
-        engine.run(on: handleLoop) { [queue] in $0.queueHandle(of: queue).settleTogether(receipts, as: disposition) }
-    }
-
     /// Sends a request to the leader. Never calls back synchronously.
     package func sendRequest(
         _ request: QueueRequest, within timeout: Duration = QueueHandle.timeout,

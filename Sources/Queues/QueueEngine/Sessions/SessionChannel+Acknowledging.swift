@@ -88,21 +88,16 @@ extension SessionChannel {
         }
     }
 
-    /// Like `settle`, for a commit whose `CommitPlan.Method` is `oneStateWrite`.
-    func settleTogether(_ added: [Settlement]) {
-        var stored: [(delivery: Delivery, disposition: Disposition)] = []
+    /// Like `settle`, after a `SingleWriteCommit` has stored the dispositions that change a durable queue.
+    func settleUnstored(_ added: [Settlement]) {
         for settlement in added {
             for (_, delivery) in settlement.deliveries.elements {
-                guard delivery.isStored(as: settlement.disposition) else {
+                if delivery.isStored(as: settlement.disposition) {
+                    countSettled(delivery, as: settlement.disposition)
+                } else {
                     settle(delivery, as: settlement.disposition)
-                    continue
                 }
-                countSettled(delivery, as: settlement.disposition)
-                stored.append((delivery, settlement.disposition))
             }
-        }
-        if let (first, disposition) = stored.first {
-            first.proxy.settleTogether(stored.map(\.delivery.receipt), as: disposition)
         }
         deliverParked()
     }
@@ -114,6 +109,7 @@ extension SessionChannel {
 
     private func settle(_ delivery: Delivery, as disposition: Disposition) {
         countSettled(delivery, as: disposition)
+        markUnflushed(delivery.proxy)
         let isUncounted = disposition == .requeued && client.options.requeuesAsUndelivered
         delivery.proxy.settle(delivery.receipt, as: isUncounted ? .unsent : disposition)
     }
@@ -121,7 +117,6 @@ extension SessionChannel {
     private func countSettled(_ delivery: Delivery, as disposition: Disposition) {
         if disposition == .acknowledged { engine.count(.acknowledged, count: delivery.count) }
         if delivery.receipt.consumer != nil { consumerUnackedCount -= delivery.count }
-        markUnflushed(delivery.proxy)
     }
 
     /// The deliveries that the client has not settled, or has settled in an open transaction.

@@ -54,7 +54,7 @@ extension SessionChannel {
                 throw QueueError(
                     .preconditionFailed,
                     explanation: "\(queue.title) has reached the limit of \(WorkQueue.maxSelectors) distinct selectors")
-            case .full, .duplicate, .diskFull, .notHeld, .busy, nil: break
+            case .full, .duplicate, .diskFull, .notHeld, .busy, .unknownOutcome, nil: break
             }
             guard isOpen else { return consumer.proxy.remove(consumer: consumer.options.id) }
             consumers[tag] = consumer

@@ -1,0 +1,85 @@
+// A commit that only settles messages of this queue needs no transaction. The leader checks that the consumer still has
+// all of them, settles them in the same step, and responds after the next state write.
+//
+// The stored state does not say who settled a message. If a response is lost, the repeated request finds its messages
+// finished, either by its first attempt or by another consumer, and the leader cannot always tell which.
+
+import Basics
+import ShareGroups
+
+extension WorkQueue {
+    /// The latest requests that this leader has accepted.
+    struct RecentRequests {
+        private static let maxCount = 256
+
+        private var requests: Deque<(node: NodeId, number: Int64)> = []
+
+        fileprivate mutating func insert(_ reply: Reply) {
+            if requests.count == RecentRequests.maxCount { requests.removeFirst() }
+            requests.append((reply.broker.node, reply.number))
+        }
+
+        fileprivate func contains(_ reply: Reply) -> Bool {
+            requests.contains { $0.node == reply.broker.node && $0.number == reply.number }
+        }
+    }
+
+    func apply(_ commit: SingleWriteCommit, reply: Reply) {
+        let broker = reply.broker
+        if commit.ids.ranges.allSatisfy({ isUnacked($0, by: broker.node, consumer: commit.consumer) }) {
+            recentSingleWrites.insert(reply)
+            for ids in commit.ids.ranges { unacked.remove(ids) }
+            if commit.isRejection {
+                discard(Array(commit.ids.ids), reason: .rejected)
+            } else {
+                finishAcknowledged(commit.ids)
+            }
+        } else if let rejection = rejection(ofUnheld: commit, reply: reply) {
+            var reply = reply
+            reply.response.rejection = rejection
+            return send(reply)
+        }
+        broker.countUnacked(-commit.ids.count, by: commit.consumer)
+        if let consumer = commit.consumer { consumers.markChanged(consumer, of: broker) }
+        if commit.isRejection, let id = commit.ids.ranges.first?.lowerBound, store.state(of: id) == .acquired {
+            broker.rejections[id] = broker.dispositionCount
+            broker.rejectingCommits.append((id, reply.number))
+        } else {
+            flushes.replies.append(reply)
+            flush()
+        }
+    }
+
+    private func isUnacked(_ ids: Range<Int64>, by node: NodeId, consumer: Int64?) -> Bool {
+        var next = ids.lowerBound
+        while next < ids.upperBound, let run = unackedRun(containing: next), run.node == node, run.consumer == consumer
+        {
+            next = run.refs.ids.upperBound
+        }
+        return next >= ids.upperBound
+    }
+
+    /// Returns nil if an earlier attempt of the request has settled the messages.
+    private func rejection(ofUnheld commit: SingleWriteCommit, reply: Reply) -> QueueResponse.Rejection? {
+        guard commit.isRetry else { return .notHeld }
+        guard !recentSingleWrites.contains(reply) else { return nil }
+        // An earlier leader has stored all of the commit or nothing.
+        guard commit.ids.ids.allSatisfy({ store.state(of: $0) == .finished }) else { return .notHeld }
+        // After an ordinary leader change, the previous leader's response was lost. Failing these commits would
+        // disconnect busy consumers at every rolling restart.
+        return reply.broker.hasAttachedBeforeDelivery ? nil : .unknownOutcome
+    }
+
+    /// Lets the next state write complete the commits whose dead letters are stored.
+    func finishRejectingCommits() {
+        for broker in attachedBrokers.all where !broker.rejectingCommits.isEmpty {
+            for commit in exchange(&broker.rejectingCommits, with: []) {
+                if broker.rejections[commit.id] == nil {
+                    flushes.replies.append(Reply(broker: broker, number: commit.number))
+                } else {
+                    broker.rejectingCommits.append(commit)
+                }
+            }
+        }
+    }
+}

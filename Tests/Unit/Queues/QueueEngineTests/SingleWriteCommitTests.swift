@@ -1,0 +1,52 @@
+// Tests commits that only settle messages of one queue.
+
+import Basics
+import QueueEngine
+import Testing
+
+extension QueueHarness {
+    /// Acknowledges message 0.
+    fileprivate func commit(number: Int64 = 1, on node: Int32 = 1, isRetry: Bool = false) -> [String] {
+        let commit = SingleWriteCommit(IdList([0]), consumer: Int64(node), isRejection: false, isRetry: isRetry)
+        return call(.request(number: number, .commit(commit)), from: node)
+    }
+
+    /// The consumer of broker 1 has the only message.
+    fileprivate static func delivered() throws -> QueueHarness {
+        let queue = try QueueHarness()
+        queue.publish()
+        queue.consume(on: 1)
+        return queue
+    }
+}
+
+@Suite struct SingleWriteCommitTests {
+    @Test func `a commit frees prefetch capacity at once, and completes after one write`() throws {
+        let queue = try QueueHarness.delivered()
+        queue.publish()
+        #expect(queue.commit() == ["persist", "deliver 1 to 1"])
+        #expect(queue.finishWrites() == ["respond 0"])
+        #expect(queue.lastResponse?.rejection == nil && queue.store.finished == [0])
+    }
+
+    @Test func `a message that has gone to another consumer is not acknowledged`() throws {
+        let queue = try QueueHarness.delivered()
+        queue.consume(on: 2)
+        _ = queue.run(.brokerLost(NodeId(1), .fenced)) + queue.attach(1)
+        for isRetry in [false, true] {
+            _ = queue.commit(isRetry: isRetry)
+            #expect(queue.lastResponse?.rejection == .notHeld && queue.store.finished.isEmpty)
+        }
+        _ = queue.commit(on: 2) + queue.finishWrites() + queue.commit(isRetry: true)
+        #expect(queue.lastResponse?.rejection == .unknownOutcome)
+    }
+
+    @Test(arguments: [false, true]) func `a commit whose response was lost succeeds`(failsOver: Bool) throws {
+        let queue = try QueueHarness.delivered()
+        _ = queue.commit() + queue.finishWrites()
+        if failsOver { _ = queue.failOver() }
+        queue.attach(1)
+        #expect(queue.commit(isRetry: true) + queue.finishWrites() == ["persist", "respond 0"])
+        #expect(queue.lastResponse?.rejection == nil)
+    }
+}
