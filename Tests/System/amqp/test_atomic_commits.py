@@ -239,15 +239,18 @@ def test_markers_do_not_count_as_messages(amqp):
     for number in (1, 2, 3):
         commit(str(number))
         assert count(worker, "plain") == number
+        until(lambda number=number: count(worker, "stream") == number)
     with pytest.raises(ChannelClosedByBroker, match="nothing was stored.* is full"):
         commit("4")
     amqp.kill()
     restart(amqp)
     reader = confirming(amqp)
-    until(lambda: (count(reader, "plain"), count(reader, "bounded")) == (3, 3))
+    until(lambda: [count(reader, queue) for queue in ("plain", "bounded", "stream")] == [3] * 3)
     reader.basic_qos(prefetch_count=10)
     received = consume(reader, "stream", arguments={"x-stream-offset": "last"})
     assert pump(reader.connection, lambda: received)[0][1] == "3"
+    martlet(amqp, "topic", "delete-records", "queue.stream", "--before", "2", "--execute")
+    until(lambda: count(reader, "stream") == 2)
 
 
 def test_concurrent_commits_do_not_exceed_a_length_limit(amqp, channel):

@@ -241,14 +241,19 @@ final class QueueLeaders {
         } else if let replica = engine.context.view.topic(queue.id)?.replicas[0] {
             let (ready, acquired, members) =
                 queue.declared.kind == .stream
-                ? (Int(max(0, replica.highWatermark - replica.log.startOffset)), 0, 0)
-                : engine.groups.length(ofQueue: replica)
+                ? (streamLength(of: queue, replica: replica), 0, 0) : engine.groups.length(ofQueue: replica)
             let requeuedCount = machine(of: queue)?.requeuedAtBack.count ?? 0
             length.ready = ready + requeuedCount
             length.unacknowledged = max(0, acquired - requeuedCount)
             length.consumers += members
         }
         return length
+    }
+
+    private func streamLength(of queue: QueueDefinition, replica: Partition) -> Int {
+        // Until the leader has started, every offset counts.
+        (leaders[queue.id] as? StreamLeader)?.length.count()
+            ?? Int(max(0, replica.highWatermark - replica.log.startOffset))
     }
 
     /// Reads a bounded number of queues, because that can load their state and holds up the event loop. If there are

@@ -29,6 +29,7 @@ final class StreamLeader: QueueLeader {
     private let traffic: QueueTraffic
     private let engine: LoopEngine
     let attachedBrokers = AttachedBrokers()
+    let length: StreamLength
     /// The consumers, each with its next offset.
     private var readers: [(consumer: LeaderConsumer, next: Int64)] = []
     /// The `.drain` requests that wait for their consumers.
@@ -40,6 +41,7 @@ final class StreamLeader: QueueLeader {
         self.log = log
         self.traffic = traffic
         self.engine = engine
+        length = StreamLength(log, engine: engine)
     }
 
     private var queue: QueueDefinition { log.queue }
@@ -89,11 +91,9 @@ final class StreamLeader: QueueLeader {
         case .request(let number, .checkCapacity(let demand))
         where !log.replica.directory.hasSpace(for: demand.recordBytes):
             send(.response(number: number, QueueResponse(rejection: .diskFull)))
-        case .request(let number, _):
-            send(
-                .response(
-                    number: number,
-                    QueueResponse(readyCount: Int(max(0, log.end - log.start)), consumerCount: readers.count)))
+        case .request(let number, .count), .request(let number, .purge), .request(let number, .get):
+            send(.response(number: number, QueueResponse(readyCount: length.count(), consumerCount: readers.count)))
+        case .request(let number, _): send(.response(number: number, QueueResponse(consumerCount: readers.count)))
         }
     }
 
@@ -235,7 +235,10 @@ final class StreamLeader: QueueLeader {
         return next
     }
 
-    func close() { log.close() }
+    func close() {
+        length.close()
+        log.close()
+    }
 }
 
 extension PartitionLog {

@@ -1,28 +1,28 @@
 // One step of the search for offsets without a deliverable record (see `BacklogGaps`). Batch headers suffice, except
 // for sparse batches, which have fewer records than offsets and must be decoded.
 
-import Basics
-import Log
+package import Basics
+package import Log
 import Records
 
 /// Offsets without a deliverable record.
-struct OffsetGap: Sendable {
-    var offsets: Range<Int64>
+package struct OffsetGap: Sendable {
+    package var offsets: Range<Int64>
     /// The size of the transaction markers, aborted batches and emptied batches at these offsets.
     var byteCount = 0
 }
 
-struct GapScan: Sendable {
+package struct GapScan: Sendable {
     /// The limit for a step on the event loop.
     private static let maxInlineBytes = 128 << 10
 
     /// Ascending.
-    private(set) var gaps: [OffsetGap] = []
+    package private(set) var gaps: [OffsetGap] = []
     /// The offset at which the next step begins.
-    private(set) var end: Int64
+    package private(set) var end: Int64
 
     /// Returns nil if the log cannot be read, or if `access` is `.memoryOnly` and the step needs the thread pool.
-    init?(_ log: PartitionLog, range: Range<Offset>, isReadCommitted: Bool, access: DiskAccess) {
+    package init?(_ log: PartitionLog, range: Range<Offset>, isReadCommitted: Bool, access: DiskAccess) {
         let mayBlock = access == .mayBlock
         guard
             let batches = try? log.batches(
