@@ -3,13 +3,12 @@
 //     producer ID (8) | epoch (2) | step (1) | timeout (4) | for each topic: length (2), name
 
 package import Bytes
+import Records
 
 /// Identifies one commit, and the producer of its transactional batches.
 package struct CommitId: Hashable, Comparable, Sendable {
     /// Clients cannot use transactional IDs with this prefix.
-    static let prefix = "__martlet-commit-"
-    /// Sets a commit's producer ID apart from allocated ones, which have 40 bits, and from mirrored ones.
-    private static let producerFlag: Int64 = 1 << 62
+    static let prefix = CommitProducer.idPrefix
 
     package let producerId: Int64
     /// Even. The markers have the next epoch, so that a delayed one cannot end the producer's next commit.
@@ -22,10 +21,10 @@ package struct CommitId: Hashable, Comparable, Sendable {
 
     /// The first commit of an allocated producer ID. The variant only changes which coordinator it hashes to.
     package init(allocatedId: Int64, variant: UInt8) {
-        self.init(producerId: CommitId.producerFlag | Int64(variant) << 40 | allocatedId, epoch: 0)
+        self.init(producerId: CommitProducer.flag | Int64(variant) << 40 | allocatedId, epoch: 0)
     }
 
-    package static func isCommitProducer(_ producerId: Int64) -> Bool { producerId >> 48 == producerFlag >> 48 }
+    package static func isCommitProducer(_ producerId: Int64) -> Bool { CommitProducer.matches(producerId) }
 
     package var transactionalId: String { CommitId.prefix + String(producerId) }
 

@@ -9,6 +9,7 @@ import ClientCore
 package import CommandKit
 import Environment
 import Reactor
+import Records
 
 package enum TransactionCommand {
     package static let spec = CommandSpec(
@@ -144,6 +145,10 @@ package enum TransactionCommand {
             With an ID, the coordinator aborts the transaction in all its partitions and fences the producer,
             which must then be restarted. Use --partition for transactions reported by `find-hanging`, which no
             coordinator tracks.
+
+            An ID that starts with \(CommitProducer.idPrefix) belongs to an AMQP or JMS commit, which a broker runs
+            for its client. It cannot be aborted by ID, and ends by itself: if that broker fails, the
+            coordinator aborts it after broker.session.timeout.ms.
             """,
         options: [
             OptionSpec("--partition", value: "TOPIC:N", help: "The partition with the hanging transaction."),
@@ -156,10 +161,22 @@ package enum TransactionCommand {
             ("martlet transaction abort --partition orders:3 --start 1042", "abort a hanging transaction"),
         ], run: runAbort)
 
+    private static let commitAdvice = """
+        A commit ends by itself, and is aborted after broker.session.timeout.ms if its broker has failed. If it stays \
+        open, run `martlet cluster health`, and restore the brokers that its queues and __transaction_state need
+        """
+
     @Sendable private static func runAbort(_ arguments: Arguments) throws {
         try arguments.requireAtMost(1)
         guard let text = arguments.value("--partition") else {
             let id = try arguments.required(0, name: "ID")
+            guard !id.hasPrefix(CommitProducer.idPrefix) else {
+                throw Failure(
+                    """
+                    cannot abort \(id.printable): a broker uses this ID for the commits of its AMQP and JMS clients. \
+                    \(commitAdvice)
+                    """)
+            }
             let session = try Session(arguments)
             // Check that the ID exists first, because fencing an unknown ID would create it.
             let known = try session.transaction(id)
@@ -188,6 +205,13 @@ package enum TransactionCommand {
         let open = try session.openTransactions(in: [partition])
         guard let found = open.first(where: { $0.start.rawValue == Int64(start) }) else {
             throw Failure("no open transaction starts at offset \(start) in \(partition)", code: .notFound)
+        }
+        if CommitProducer.matches(found.producerId) {
+            session.printDiagnostic(
+                """
+                warning: this transaction belongs to an AMQP or JMS commit. Aborting it in one queue loses its \
+                messages there if the commit succeeds. \(commitAdvice)
+                """)
         }
         try arguments.stopIfDryRun("abort the transaction of producer \(found.producerId) in \(partition)")
         try session.admin { $0.abort(found, completion: $1) }
