@@ -78,13 +78,15 @@ extension SyncPolicy {
 
 extension SpacePriority {
     /// Determines how much of a nearly full disk's reserve a topic may use. Share group state may use the most, because
-    /// stored acknowledgements let queues free space. Other internal topics may use some, and user topics and those
-    /// holding delayed records none.
+    /// stored acknowledgements let queues free space. Other internal topics may use some, and user topics none. The
+    /// leader of a delay log applies its own limit to each write; see `DelayLogLeader`.
     init(topic: String) {
         if topic == TopicName.shareState {
             self = .acknowledgement
+        } else if TopicName.day(ofDelayed: topic) != nil {
+            self = .delayLog
         } else {
-            self = TopicName.isInternal(topic) && TopicName.day(ofDelayed: topic) == nil ? .coordinator : .producer
+            self = TopicName.isInternal(topic) ? .coordinator : .producer
         }
     }
 }

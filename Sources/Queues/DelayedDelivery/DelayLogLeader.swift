@@ -6,6 +6,9 @@
 // for one target, and is logged before it is sent. Each target has a window, an in-memory index of its earliest-due
 // records, which log scans refill.
 //
+// A full disk must not fail a write, or the state would never stay loaded long enough to cancel anything. New records and
+// releases are therefore checked for space before they enter the state, and the control records may use the disk reserve.
+//
 // Owner: the delay log's event loop.
 
 import Basics
@@ -20,6 +23,8 @@ import Synchronization
 import Transactions
 
 final class DelayLogLeader {
+    private typealias Intake = (batch: DelayedBatch, priority: SpacePriority, completion: (DelayReply) -> Void)
+
     /// No more batches are accepted once this many bytes are queued for the next write.
     private static let maxIntakeBytes = 16 << 20
     /// How long before its due day a log starts indexing records in memory.
@@ -44,7 +49,7 @@ final class DelayLogLeader {
     private var isStepScheduled = false
     private var isClosed = false
     private lazy var timer = EarliestTimer(on: context.loop) { [weak self] in self?.wake() }
-    private var intake: [(batch: DelayedBatch, completion: (DelayReply) -> Void)] = []
+    private var intake: [Intake] = []
     /// Callbacks waiting for fully committed state. They get false if it is dropped first.
     private var pendingQueries: [(Bool) -> Void] = []
     /// Pending cancellations and outcomes of atomic commits. `records` builds the control records, and `completion`
@@ -68,7 +73,7 @@ final class DelayLogLeader {
             && delays.time.milliseconds >= day.end.milliseconds + DelayLogLeader.retirementMilliseconds
     }
 
-    func enqueue(_ delayedBatch: DelayedBatch, completion: @escaping (DelayReply) -> Void) {
+    func enqueue(_ delayedBatch: DelayedBatch, priority: SpacePriority, completion: @escaping (DelayReply) -> Void) {
         guard delays.time.milliseconds < day.end.milliseconds + DelayLogLeader.acceptGraceMilliseconds else {
             // Refused successors go to another log, so a batch that is already here must not be refused.
             return whenReady { [self] isReady in
@@ -81,7 +86,7 @@ final class DelayLogLeader {
         else {
             return completion(.retry)
         }
-        intake.append((delayedBatch, completion))
+        intake.append((delayedBatch, priority, completion))
         wake()
     }
 
@@ -151,7 +156,7 @@ final class DelayLogLeader {
     }
 
     private func failPendingWrites() {
-        for (_, completion) in exchange(&intake, with: []) { completion(.retry) }
+        for item in exchange(&intake, with: []) { item.completion(.retry) }
         for (_, completion) in exchange(&cancellations, with: []) { completion(false) }
     }
 
@@ -257,10 +262,32 @@ final class DelayLogLeader {
 
     // MARK: Writing
 
+    /// Returns the queued batches that the disk has space for, and fails the others.
+    private func admitIntake() -> [(DelayedBatch, (DelayReply) -> Void)] {
+        let directory = replica.directory
+        var admitted: [(DelayedBatch, (DelayReply) -> Void)] = []
+        var reservedBytes = 0
+        for (batch, priority, completion) in exchange(&intake, with: []) {
+            let byteCount = batch.records.bytes.count
+            if state.contains(batch) {
+                admitted.append((batch, completion))
+            } else if directory.reserveSpace(byteCount, priority: priority) {
+                reservedBytes += byteCount
+                admitted.append((batch, completion))
+            } else {
+                // As for any failed write. With `.retry`, the sender would hold every batch until its timeout.
+                completion(.unknown)
+            }
+        }
+        // The append reserves the space again.
+        directory.releaseSpace(reservedBytes)
+        return admitted
+    }
+
     private func write() {
         let time = context.node.wallClock
         let cancelled = exchange(&cancellations, with: [])
-        let delayedBatches = exchange(&intake, with: [])
+        let delayedBatches = admitIntake()
         var batches = cancelled.compactMap { cancellation in
             let controlRecords = cancellation.records()
             return controlRecords.isEmpty ? nil : state.write(controlRecords, at: time)
@@ -308,11 +335,12 @@ final class DelayLogLeader {
         isWriting = true
         for batch in batches {
             let expected = batch.header.baseOffset
-            let request = AppendRequest(batch, acks: -1, from: .trusted) { progress in
+            var request = AppendRequest(batch, acks: -1, from: .trusted) { progress in
                 guard case .done(let result) = progress else { return }
                 let isAtExpectedOffset = if case .appended(expected, _) = result { true } else { false }
                 finish.confinement.post { finish.value(isAtExpectedOffset) }
             }
+            request.isAdmitted = true
             replica.append(request, on: context.loop)
         }
     }

@@ -32,6 +32,9 @@ package struct DelayRequest: Sendable {
         case checkSpace = 4
         /// Stores `ending` in the delay log named by `target`. Needs `ClusterFeature.atomicCommits`.
         case endCommit = 5
+        /// Like `store`, for the next occurrences of recurring jobs, which may use part of the disk reserve. Needs
+        /// `ClusterFeature.jmsScheduler`.
+        case storeSuccessors = 6
     }
 
     /// The outcome of an atomic commit that has scheduled messages for `target`.
@@ -56,8 +59,8 @@ package struct DelayRequest: Sendable {
         self.records = records
     }
 
-    init(_ delayedBatch: DelayedBatch) {
-        self.init(.store, target: delayedBatch.target, records: delayedBatch.records)
+    init(_ delayedBatch: DelayedBatch, kind: Kind = .store) {
+        self.init(kind, target: delayedBatch.target, records: delayedBatch.records)
         metadataOffset = delayedBatch.metadataOffset
         sentAt = delayedBatch.sentAt
     }
@@ -81,7 +84,7 @@ package struct DelayRequest: Sendable {
                 let outcome: Int8 = try? reader.next()
             else { return nil }
             ending = Ending(commit: commit, target: target, isCommitted: outcome == 1)
-        case .store, .release:
+        case .store, .storeSuccessors, .release:
             guard let records, records.header.compressionId == 0, records.hasValidChecksum else { return nil }
         }
     }

@@ -14,6 +14,7 @@ package import DataPath
 package import Environment
 import KafkaConnection
 import KafkaProtocol
+import Log
 package import MetadataService
 package import Monitoring
 import Partitions
@@ -270,8 +271,10 @@ package final class LoopDelays {
     {
         guard request.kind != .release else { return append(request, completion: completion) }
         let transferTime = request.records.map { PeerRpc.transferTime(of: $0.bytes) } ?? .zero
-        let delayedBatch = request.kind == .store ? request.delayedBatch : nil
-        guard let location = request.kind == .store ? delayedBatch.flatMap(location) : request.target else {
+        let isStore = request.kind == .store || request.kind == .storeSuccessors
+        let priority: SpacePriority = request.kind == .storeSuccessors ? .delayLog : .producer
+        let delayedBatch = isStore ? request.delayedBatch : nil
+        guard let location = isStore ? delayedBatch.flatMap(location) : request.target else {
             return completion(.retry)
         }
         let timed = TimedCompletion(
@@ -279,7 +282,7 @@ package final class LoopDelays {
             completion: completion)
         run(on: loopIndex(of: location), completion: timed.finish) { logs, reply in
             guard let log = logs[location] else { return reply(.retry) }
-            if let delayedBatch { return log.enqueue(delayedBatch, completion: reply) }
+            if let delayedBatch { return log.enqueue(delayedBatch, priority: priority, completion: reply) }
             if request.kind == .checkSpace { return reply(log.checkSpace(for: request.byteCount)) }
             if let ending = request.ending {
                 return log.end(ending.commit, of: ending.target, isCommitted: ending.isCommitted) {

@@ -12,7 +12,9 @@ import Configuration
 import DataPath
 import Environment
 import KafkaConnection
+import Log
 import MetadataService
+import Partitions
 import Records
 import ReplicaManagement
 
@@ -91,6 +93,11 @@ final class ReleaseScheduler {
         }
         // Cap the delay, because the wall clock may jump.
         if wait < .max { log.wake(after: .milliseconds(min(wait, 5000))) }
+        // A recurring job would otherwise keep writing its successors into the reserve.
+        if !due.isEmpty, !log.replica.directory.hasSpace(for: 0) {
+            due = []
+            log.wake(after: .milliseconds(200))
+        }
         var controlRecords: [DelayControlRecord] = []
         for (_, id, now) in due.sorted(by: { $0.first < $1.first }).prefix(ReleaseScheduler.maxReleasesPerWrite) {
             if log.state.targets[id]?.producerId == -1 { fetchProducerId(for: id) }

@@ -2,6 +2,7 @@
 // the release of the previous one.
 
 package import Basics
+import ClusterImage
 package import DataPath
 import MetadataService
 import ReplicaManagement
@@ -32,6 +33,7 @@ extension LoopDelays {
             createTopic(batch.day)
             return completion(.retry)
         }
-        send(DelayRequest(batch), toLeaderOf: location, within: .seconds(5), completion: completion)
+        let kind: DelayRequest.Kind = context.node.blockedFeatures[.jmsScheduler] == nil ? .storeSuccessors : .store
+        send(DelayRequest(batch, kind: kind), toLeaderOf: location, within: .seconds(5), completion: completion)
     }
 }

@@ -21,8 +21,8 @@ package struct AppendRequest: Sendable {
     /// 0: no response; 1: a response after the write; -1: a response after all in-sync replicas have the records.
     package var acks: Int16
     package var origin: AppendOrigin
-    /// `dryRunAppend` has accepted the batch, and its delayed records are already stored. It bypasses the queue limits
-    /// and may use half of the disk space reserve.
+    /// `dryRunAppend` has accepted the batch, and its delayed records are already stored; or the leader of a delay log
+    /// has accepted it. It bypasses the queue limits and may use half of the disk space reserve.
     package var isAdmitted = false
     /// Whether the batch holds AMQP publishes or due delayed records, to which `PublishLimits` do not apply.
     package var isFromBroker = false

@@ -15,7 +15,7 @@ from command_line import martlet
 from disk_faults import FaultyDisk
 from full_disk_fixtures import VALUE, Writer, keys, make_topic, small_disk  # noqa: F401
 from harness import FULL, run_as_root, until
-from jms_fixtures import make_jms  # noqa: F401
+from jms_fixtures import make_jms, manage_scheduler, scheduled  # noqa: F401
 from openwire_client import Ack, Refused, logged_in, topic as jms_topic
 from queue_clients import KafkaClient, receive_until
 from share_groups import SETTINGS
@@ -154,6 +154,23 @@ def test_jms_poison_messages_take_turns_too(make_jms, small_disk):
 def leave_free(disk, byte_count):
     with (disk / "filler").open("wb") as filler:
         os.posix_fallocate(filler.fileno(), 0, shutil.disk_usage(disk).free - byte_count)
+
+
+def test_scheduled_jms_messages_can_be_removed_on_a_full_disk(make_jms, small_disk):
+    broker = make_jms(f"log.dirs={small_disk / 'data'}", "martlet.disk.reserve.bytes=16777216")
+    client = logged_in(broker.jms_port)
+    client.send("jobs", "removed", properties={"AMQ_SCHEDULED_DELAY": 3_600_000})
+    client.send("jobs", "kept", properties={"AMQ_SCHEDULED_DELAY": 30 * 3_600_000})
+    leave_free(small_disk, 18 << 20)
+    until(lambda: "producers are throttled" in broker.log.read_text())
+    # This job fills the disk in the middle of a release, when it stores its next occurrence.
+    client.send(jms_topic("ticks"), "x" * 200_000, properties={"AMQ_SCHEDULED_PERIOD": 100, "AMQ_SCHEDULED_REPEAT": -1})
+    until(lambda: "producers are rejected" in broker.log.read_text())
+    manage_scheduler(client, "REMOVEALL", ACTION_END_TIME=int(time.time() + 7200) * 1000)
+    assert shutil.disk_usage(small_disk).free > 14 << 20
+    broker.kill()
+    (small_disk / "filler").unlink()
+    assert scheduled(logged_in(broker.start().jms_port)) == ["kept"]
 
 
 @pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")

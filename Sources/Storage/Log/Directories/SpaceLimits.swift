@@ -14,6 +14,9 @@ import Basics
 package enum SpacePriority: Sendable {
     /// May not use the reserve.
     case producer
+    /// May use a quarter of the reserve. A recurring job cannot be canceled until its next occurrence is stored, and a
+    /// delay log's followers must catch up before a cancellation commits.
+    case delayLog
     /// May use three eighths of the reserve, because a queue keeps a message until its dead letter is stored.
     case deadLetter
     /// May use half of the reserve. Consumers must be able to join their groups, and open transactions must complete
@@ -27,6 +30,7 @@ package enum SpacePriority: Sendable {
     func minFreeBytes(ofReserve reserve: Int) -> Int {
         switch self {
         case .producer: reserve
+        case .delayLog: reserve - reserve / 4
         case .deadLetter: reserve - reserve / 8 * 3
         case .coordinator: reserve / 2
         case .acknowledgement: reserve / 8
