@@ -30,6 +30,10 @@ package struct JmsConventions: QueueConventions {
         message.isJob ? RecurringJob(message)?.nextOccurrence(now: now) : nil
     }
 
+    package func queue(ofJob message: Message) -> ShortString? {
+        message.isJob && message.exchange == JmsNames.delayedQueueExchange ? message.routingKey : nil
+    }
+
     package func released(_ message: Message, at time: Timestamp) -> Message {
         message.isJob ? message.startingLifetime(at: time) ?? message : message
     }

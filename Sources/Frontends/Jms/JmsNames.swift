@@ -15,6 +15,7 @@ import QueueEngine
 enum JmsNames {
     static let deadLetterQueue: ShortString = "ActiveMQ.DLQ"
     static let topicExchange: ShortString = "amq.topic"
+    static let delayedQueueExchange: ShortString = "jms.delayed.queues"
     static let delayedTopicExchange: ShortString = "jms.delayed.topics"
     static let schedulerManagement = JmsDestination(.topic, name: "ActiveMQ.Scheduler.Management")
     static let delayedExchanges = JmsDestination.Kind.allCases.map { JmsDestination($0, name: "").delayedExchange }
@@ -125,7 +126,7 @@ extension JmsDestination {
     /// For scheduled messages.
     var delayedExchange: ShortString {
         switch kind {
-        case .queue, .temporaryQueue: "jms.delayed.queues"
+        case .queue, .temporaryQueue: JmsNames.delayedQueueExchange
         case .topic: JmsNames.delayedTopicExchange
         case .temporaryTopic: "jms.delayed.temp-topics"
         }

@@ -124,6 +124,17 @@ def test_the_lifetime_of_a_late_message_begins_at_its_delivery(jms):
     assert delivery.expiration >= restarted_at + int(properties.expiration)
 
 
+def test_a_job_continues_in_a_queue_that_is_created_again(jms):
+    client = logged_in(jms.jms_port)
+    client.send("jobs", "tick", properties=ENDLESS)
+    channel = connect(jms).channel()
+    channel.queue_delete("jobs")
+    channel.queue_declare("jobs", durable=True)
+    assert client.subscribe("jobs").receive().text == "tick"
+    channel.queue_delete("jobs")
+    until(lambda: "dropped a scheduled message" in jms.log.read_text())
+
+
 def test_a_scheduled_message_names_its_virtual_topic(jms):
     client = logged_in(jms.jms_port).subscribe("Consumer.A.VirtualTopic.>")
     client.send(topic("VirtualTopic.orders"), properties={"AMQ_SCHEDULED_DELAY": 1})

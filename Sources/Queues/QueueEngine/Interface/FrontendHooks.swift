@@ -56,6 +56,9 @@ package protocol QueueConventions: Sendable {
     /// `now`.
     func occurrence(after message: Message, now: Timestamp) -> Occurrence?
 
+    /// The queue that a scheduler exchange's message is addressed to. It gets the message even without a binding.
+    func queue(ofJob message: Message) -> ShortString?
+
     /// The form in which a delayed exchange's message enters its queues at `time`.
     func released(_ message: Message, at time: Timestamp) -> Message
 }

@@ -153,12 +153,26 @@ final class DelayedFanout {
         var names: [ShortString] = []
         while !reader.isAtEnd, let name = try? reader.shortString() { names.append(name) }
         guard names.count > 2, let virtualHost = engine.table.hosts[names[0]],
-            virtualHost.exchanges[names[1]]?.id == exchangeId
+            let exchange = virtualHost.exchanges[names[1]], exchange.id == exchangeId
         else { return [] }
-        return virtualHost.route(
+        let routed = virtualHost.route(
             from: names[1], keys: Array(names[2...]), properties: message.properties, conventions: engine.conventions,
             steps: &steps
         ).queues
+        // A binding is deleted with its queue, but a job outlives both.
+        guard exchange.isScheduler, message.exchange == exchange.name,
+            let name = engine.conventions.queue(ofJob: message), !routed.contains(where: { $0.name == name })
+        else { return routed }
+        // The job is not unroutable, so an alternate exchange gets no copy.
+        if let queue = virtualHost.queues[name] { return exchange.alternate == nil ? routed + [queue] : [queue] }
+        if routed.isEmpty {
+            engine.logger.warning(
+                "log",
+                message:
+                    "dropped a scheduled message because its queue does not exist; create the queue or remove the job",
+                fields: [("vhost", "\(virtualHost.name)"), ("queue", "\(name)")], atMostEvery: .seconds(60))
+        }
+        return routed
     }
 
     // MARK: Copying

@@ -14,6 +14,7 @@ private struct NoConventions: QueueConventions {
     func derivedValue(of field: SelectorName.Field, in subject: () -> SelectorSubject) -> SelectorValue? { nil }
     func implicitBinding(ofQueue name: ShortString) -> BindingDeclaration? { nil }
     func occurrence(after message: Message, now: Timestamp) -> Occurrence? { nil }
+    func queue(ofJob message: Message) -> ShortString? { nil }
     func released(_ message: Message, at time: Timestamp) -> Message { message }
 }
 
