@@ -150,7 +150,14 @@ struct ReleaseBatchReader: LogScan {
         var cachedBatch: LoggedBatch?
         for span in release.spans {
             guard let bytes = try log.read(span, cachedBatch: &cachedBatch) else { continue }
-            for record in RawRecords(bytes, from: 0) { builder.append(timestamp: time, body: bytes[record.body]) }
+            var end = 0
+            for record in RawRecords(bytes, from: 0) {
+                builder.append(timestamp: time, body: bytes[record.body])
+                end = record.range.upperBound
+            }
+            guard end == bytes.count else {
+                throw .storage(.malformed(path: "offset \(span.offset)", reason: "a delayed record is damaged"))
+            }
         }
         if builder.recordCount > 0 { batch = builder.finishUncompressed() }
         return true

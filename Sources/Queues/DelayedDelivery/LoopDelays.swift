@@ -27,6 +27,8 @@ package import Transactions
 package struct ExchangeRelease {
     package let batch: RecordBatch
     package let exchangeId: Uuid
+    /// The name of the delay log, for error messages.
+    package let source: String
     /// The metadata offset that the broker must have reached.
     package let metadataOffset: Offset
     /// The queues that have stored their copies in earlier attempts.

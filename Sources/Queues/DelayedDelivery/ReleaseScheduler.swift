@@ -195,7 +195,8 @@ final class ReleaseScheduler {
             }
             let recorded = log.state.targets[id]?.servedQueues ?? []
             let request = ExchangeRelease(
-                batch: batch, exchangeId: id.id, metadataOffset: metadataOffset, servedQueues: recorded)
+                batch: batch, exchangeId: id.id, source: "\(log.replica.id)", metadataOffset: metadataOffset,
+                servedQueues: recorded)
             log.delays.router(request) { [self, log, generation = log.generation] reply, servedQueues in
                 if reply != .done, generation == log.generation {
                     record(servedQueues.subtracting(recorded).sorted(), asServedBy: release, of: id)

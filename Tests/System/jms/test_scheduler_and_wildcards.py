@@ -5,6 +5,7 @@ import time
 import pika
 import pytest
 from amqp_fixtures import connect, count, make_amqp  # noqa: F401
+from crc32c import crc32c
 from harness import ROOT, free_port, until
 from jms_fixtures import jms, make_jms, manage_scheduler, scheduled, take_all  # noqa: F401
 from management import Api
@@ -17,14 +18,20 @@ LATER = {"AMQ_SCHEDULED_DELAY": HOUR * 1000}
 ENDLESS = {"AMQ_SCHEDULED_PERIOD": 100, "AMQ_SCHEDULED_REPEAT": -1}
 
 
-def test_cron_jobs_catch_up_once_after_downtime_and_continue(make_jms, tmp_path):
+@pytest.fixture
+def clock_at(tmp_path):
+    """Returns a function that makes the environment for a broker whose clock starts at a Unix time."""
     source, library = ROOT / "Tests/System/support/shifted_clock.c", tmp_path / "shifted_clock.so"
     subprocess.run(["gcc", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library, source], check=True)
+    return lambda seconds: {"LD_PRELOAD": str(library), "CLOCK_SHIFT": str(int(seconds - time.time()))}
+
+
+def test_cron_jobs_catch_up_once_after_downtime_and_continue(make_jms, clock_at):
     # In the past, because the broker distrusts a clock that is far ahead of its files' modification times.
     midnight = (int(time.time()) // (24 * HOUR) - 1) * 24 * HOUR
 
     def clock(hours):
-        return {"LD_PRELOAD": str(library), "CLOCK_SHIFT": str(int(midnight + hours * HOUR - time.time()))}
+        return clock_at(midnight + hours * HOUR)
 
     def restart(hours, expected):
         broker.kill()
@@ -51,6 +58,29 @@ def test_cron_jobs_catch_up_once_after_downtime_and_continue(make_jms, tmp_path)
     assert scheduled(client) == ["hourly", "series", "weekly"]
     assert [due_at(7), due_at(30), due_at(7 * 24 - 1)] == [["hourly"], ["series"], ["weekly"]]
     assert sorted(delivery.text for delivery in take_all(client, "jobs")) == ["hourly"] * 2 + ["series"] * 3 + ["weekly"]
+
+
+def test_a_damaged_job_is_reported_and_continues_after_a_repair(make_jms, clock_at):
+    broker = make_jms(environment=clock_at(time.time() - HOUR))
+    logged_in(broker.jms_port).send("jobs", "tick", properties={
+        "AMQ_SCHEDULED_DELAY": HOUR * 500, "AMQ_SCHEDULED_PERIOD": 1, "AMQ_SCHEDULED_REPEAT": 2})
+    broker.stop()
+    broker.environment |= clock_at(time.time())
+    [file] = [file for file in broker.directory.glob("__delayed-*/*.log") if b"amqp-wait" in file.read_bytes()]
+
+    def rename_header(old, new):
+        """Keeps the first batch's checksum valid, because the broker verifies it before the job is due."""
+        data = bytearray(file.read_bytes().replace(old, new))
+        data[17:21] = crc32c(data[21:12 + int.from_bytes(data[8:12], "big")]).to_bytes(4, "big")
+        file.write_bytes(data)
+
+    rename_header(b"amqp-wait", b"amqp-lost")
+    broker.start()
+    until(lambda: "delayed messages are damaged" in broker.log.read_text())
+    broker.stop()
+    rename_header(b"amqp-lost", b"amqp-wait")
+    client = logged_in(broker.start().jms_port).subscribe("jobs")
+    assert [client.receive().text for _ in range(3)] == ["tick"] * 3
 
 
 def test_running_jobs_can_be_removed(jms):

@@ -194,13 +194,29 @@ final class DelayedMessages {
         guard !engine.isClosed, engine.hasControllerSession, engine.table.endOffset >= release.metadataOffset else {
             return completion(.retry, [])
         }
+        let exchange: Exchange?
+        do {
+            exchange = try release.validatedExchange(in: engine.table)
+        } catch {
+            engine.logger.warning(
+                "log",
+                message: """
+                    delayed messages are damaged; their exchange delivers no others from this delay log until another \
+                    replica leads it, or the exchange is deleted
+                    """,
+                fields: [("partition", release.source), ("reason", "\(error)")], atMostEvery: .seconds(30))
+            return completion(.retry, [])
+        }
+        // Deleting an exchange drops its messages, and ends its jobs.
+        guard let exchange else { return completion(.done, []) }
         let id = ReleaseId(producerId: release.batch.header.producerId, sequence: release.batch.header.baseSequence)
         let progress = unfinishedReleases[id] ?? DelayedFanout.Progress(at: engine.loop.now)
         progress.servedDurableQueues.formUnion(release.servedQueues)
         unfinishedReleases[id] = progress
         scheduleSweep()
         // Successors come first, so that a job can be canceled while its queue is full.
-        SuccessorWriter.store(for: release, progress: progress, engine: engine) { [self, engine] areStored in
+        SuccessorWriter.store(for: release, of: exchange, progress: progress, engine: engine) {
+            [self, engine] areStored in
             DelayedFanout(release.batch, exchangeId: release.exchangeId, progress: progress, engine: engine) {
                 [self] reply in
                 if reply == .done, areStored { unfinishedReleases[id] = nil }

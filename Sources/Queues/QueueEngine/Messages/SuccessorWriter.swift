@@ -36,25 +36,16 @@ final class SuccessorWriter {
     /// In the order of their sequence numbers, in which a delay log must receive them.
     private var groups: [Group] = []
 
-    /// `completion` receives whether all successors are stored.
+    /// `release` must be validated. `completion` receives whether all successors are stored.
     static func store(
-        for release: ExchangeRelease, progress: DelayedFanout.Progress, engine: LoopEngine,
+        for release: ExchangeRelease, of exchange: Exchange, progress: DelayedFanout.Progress, engine: LoopEngine,
         completion: @escaping (Bool) -> Void
     ) {
-        guard !progress.servedDurableQueues.contains(SuccessorMark.all), isForScheduler(release, in: engine.table)
-        else { return completion(true) }
+        guard exchange.isScheduler, !progress.servedDurableQueues.contains(SuccessorMark.all) else {
+            return completion(true)
+        }
         let writer = SuccessorWriter(release, progress: progress, engine: engine, completion: completion)
         engine.delays.steps.add(writer.readRecords)
-    }
-
-    /// False if the exchange has been deleted, which ends its jobs.
-    private static func isForScheduler(_ release: ExchangeRelease, in table: DefinitionTable) -> Bool {
-        var records = try? RecordReader(release.batch, maxDecompressedBytes: .max)
-        var names = FieldReader((try? records?.next())?.header(DelayedMessages.headerName) ?? .empty)
-        guard let host = try? names.shortString(), let name = try? names.shortString(),
-            let exchange = table.hosts[host]?.exchanges[name]
-        else { return false }
-        return exchange.id == release.exchangeId && exchange.isScheduler
     }
 
     private init(
