@@ -26,7 +26,7 @@ package struct DelayTarget: Hashable, Comparable, Sendable {
 
 /// A UTC day. Records due on the same day share an internal topic.
 package struct DueDay: Hashable, Comparable, Sendable {
-    private static let lengthMs: Int64 = 86_400_000
+    package static let lengthMs: Int64 = 86_400_000
     /// A record that arrives overdue by this many milliseconds skips the delay log. A less overdue one may already be
     /// there from an earlier attempt.
     package static let maxOverdueMs: Int64 = 3_600_000

@@ -52,8 +52,8 @@ final class DelayLogLeader {
     private var intake: [Intake] = []
     /// Callbacks waiting for fully committed state. They get false if it is dropped first.
     private var pendingQueries: [(Bool) -> Void] = []
-    /// Pending cancellations and outcomes of atomic commits. `records` builds the control records, and `completion`
-    /// reports whether they are stored.
+    /// Pending cancellations, outcomes of atomic commits and served queues. `records` builds the control records of one
+    /// batch, and `completion` reports whether they are stored.
     var cancellations: [(records: () -> [DelayControlRecord], completion: (Bool) -> Void)] = []
     lazy var releases = ReleaseScheduler(self)
 
@@ -292,7 +292,6 @@ final class DelayLogLeader {
             let controlRecords = cancellation.records()
             return controlRecords.isEmpty ? nil : state.write(controlRecords, at: time)
         }
-        for controlRecord in releases.takeServedRecords() { batches.append(state.write([controlRecord], at: time)) }
         let (controlRecords, released) = releases.planReleases(hasWrite: !batches.isEmpty || !delayedBatches.isEmpty)
         if !controlRecords.isEmpty { batches.append(state.write(controlRecords, at: time)) }
         for (delayedBatch, _) in delayedBatches {

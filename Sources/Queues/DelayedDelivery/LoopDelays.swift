@@ -31,7 +31,7 @@ package struct ExchangeRelease {
     package let source: String
     /// The metadata offset that the broker must have reached.
     package let metadataOffset: Offset
-    /// The queues that have stored their copies in earlier attempts.
+    /// The queues that have stored their copies in earlier attempts, as committed in the delay log.
     package let servedQueues: Set<Uuid>
 }
 
@@ -64,7 +64,7 @@ package final class LoopDelays {
     /// Days whose topic creation is in progress.
     private var daysBeingCreated: Set<DueDay> = []
     /// Why the controller has just refused some of those topics.
-    private var refusals: [DueDay: String] = [:]
+    private(set) var refusals: [DueDay: String] = [:]
     private(set) var isClosed = false
 
     package init(_ context: LoopContext, transactions: TransactionCoordinators, among loops: PerLoop<LoopDelays>) {

@@ -38,8 +38,6 @@ final class ReleaseScheduler {
     private var inFlightBytes = 0
     /// Targets whose completed release has not been recorded in the log yet.
     private var completedTargets: Set<DelayTarget> = []
-    /// The `queuesServed` records for the next write.
-    private var servedRecords: [DelayControlRecord] = []
     private var oldestCompletionTime = Instant.distantFuture
     private var isFetchingProducerId = false
     /// Targets that use the wall clock because all their producers agreed with it. Other targets use the guarded clock
@@ -134,8 +132,6 @@ final class ReleaseScheduler {
         return exchange(&completedTargets, with: []).sorted().map { DelayControlRecord($0, content: .releaseCompleted) }
     }
 
-    func takeServedRecords() -> [DelayControlRecord] { exchange(&servedRecords, with: []) }
-
     /// The callback may run synchronously.
     private func fetchProducerId(for target: DelayTarget) {
         guard !exchange(&isFetchingProducerId, with: true) else { return }
@@ -162,58 +158,65 @@ final class ReleaseScheduler {
             let byteCount = release.byteCount
             let metadataOffset = target.metadataOffset
             inFlightBytes += byteCount
-            let finish = { [self, log, generation = log.generation] (reply: DelayReply) in
+            let finish = { [self, log, generation = log.generation] (reply: DelayReply, newlyServed: Set<Uuid>) in
                 guard generation == log.generation else { return }
                 inFlightBytes -= byteCount
                 if reply == .done {
                     completeRelease(id, count: Int(release.count))
                 } else {
-                    retry(id, backoff: backoff, reply: reply)
+                    // The next attempt may rely on these records, so they must be committed first.
+                    record(newlyServed.sorted(), asServedBy: release, of: id) { [self] in
+                        if generation == log.generation { retry(id, backoff: backoff, reply: reply) }
+                    }
                 }
                 sendReady()
             }
             let memory = ReleaseMemory(byteCount: byteCount, recordCount: Int(release.count))
             log.reserveMemory(memory.peakBytes(isForExchange: id.isExchange)) { [self, context] grant in
                 guard let grant else { return }
-                deliver(release, to: id, metadataOffset: metadataOffset) { reply in
+                deliver(release, to: id, metadataOffset: metadataOffset) { reply, newlyServed in
                     context.memoryGrants.release(grant)
-                    finish(reply)
+                    finish(reply, newlyServed)
                 }
             }
         }
     }
 
+    /// `completion` also receives the served queues that the log has not recorded yet.
     private func deliver(
-        _ release: Release, to id: DelayTarget, metadataOffset: Offset, completion: @escaping (DelayReply) -> Void
+        _ release: Release, to id: DelayTarget, metadataOffset: Offset,
+        completion: @escaping (DelayReply, Set<Uuid>) -> Void
     ) {
         let time = max(context.node.wallClock, Timestamp(milliseconds: release.last.due))
-        log.runScan(ReleaseBatchReader(release, at: time)) { [self, log] reader in
-            guard let reader else { return completion(.retry) }
-            guard let batch = reader.batch else { return completion(.done) }
+        log.runScan(ReleaseBatchReader(release, at: time)) { [log] reader in
+            guard let reader else { return completion(.retry, []) }
+            guard let batch = reader.batch else { return completion(.done, []) }
             guard id.isExchange else {
-                return log.delays.release(batch, to: id, metadataOffset: metadataOffset, completion: completion)
+                return log.delays.release(batch, to: id, metadataOffset: metadataOffset) { completion($0, []) }
             }
             let recorded = log.state.targets[id]?.servedQueues ?? []
             let request = ExchangeRelease(
                 batch: batch, exchangeId: id.id, source: "\(log.replica.id)", metadataOffset: metadataOffset,
                 servedQueues: recorded)
-            log.delays.router(request) { [self, log, generation = log.generation] reply, servedQueues in
-                if reply != .done, generation == log.generation {
-                    record(servedQueues.subtracting(recorded).sorted(), asServedBy: release, of: id)
-                }
-                completion(reply)
-            }
+            log.delays.router(request) { completion($0, $1.subtracting(recorded)) }
         }
     }
 
-    private func record(_ queues: [Uuid], asServedBy release: Release, of target: DelayTarget) {
-        for start in stride(from: 0, to: queues.count, by: ReleaseScheduler.maxQueuesPerRecord) {
+    /// Calls back when the writes have ended. After a failure, the next attempt reports the queues again.
+    private func record(
+        _ queues: [Uuid], asServedBy release: Release, of target: DelayTarget, completion: @escaping () -> Void
+    ) {
+        guard !queues.isEmpty else { return completion() }
+        let starts = Array(stride(from: 0, to: queues.count, by: ReleaseScheduler.maxQueuesPerRecord))
+        gather(starts) { [log] start, done in
             let part = Array(queues[start...].prefix(ReleaseScheduler.maxQueuesPerRecord))
-            servedRecords.append(
-                DelayControlRecord(
-                    target,
-                    content: .queuesServed(producerId: release.producerId, sequence: release.sequence, queues: part)))
+            let record = DelayControlRecord(
+                target, content: .queuesServed(producerId: release.producerId, sequence: release.sequence, queues: part)
+            )
+            log.cancellations.append(({ [record] }, done))
             log.wake()
+        } completion: { (_: [Bool]) in
+            completion()
         }
     }
 

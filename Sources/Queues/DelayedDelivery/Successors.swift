@@ -4,6 +4,7 @@
 package import Basics
 import ClusterImage
 package import DataPath
+import Environment
 import MetadataService
 import ReplicaManagement
 
@@ -12,6 +13,27 @@ package enum SuccessorMark {
     package static let all = Uuid(high: 0, low: .max)
 
     package static func day(_ day: DueDay) -> Uuid { Uuid(high: 0, low: day.start.milliseconds.magnitude) }
+
+    /// The successors for `day` go to the log of `interimDay` instead.
+    package static func diversion(of day: DueDay, to interimDay: DueDay) -> Uuid {
+        Uuid(high: 0, low: (day.start.milliseconds + interimDay.start.milliseconds / DueDay.lengthMs).magnitude)
+    }
+
+    package static func interimDay(for day: DueDay, among marks: Set<Uuid>) -> DueDay? {
+        let start = day.start.milliseconds.magnitude
+        let mark = marks.first { $0.high == 0 && $0.low > start && $0.low < day.end.milliseconds.magnitude }
+        return mark.map { DueDay(of: Timestamp(milliseconds: Int64($0.low - start) * DueDay.lengthMs)) }
+    }
+}
+
+package enum SuccessorReply {
+    case stored
+    /// The day's log does not have the batch, and accepts no more.
+    case logClosed
+    /// The controller refuses to create the day's topic.
+    case topicRefused
+    /// The batch may or may not be stored.
+    case retry
 }
 
 extension LoopDelays {
@@ -27,13 +49,31 @@ extension LoopDelays {
             && context.view.topic(day.topic) == nil
     }
 
-    /// Makes one attempt. `.refused` means that the day's log does not have the batch, and accepts no more.
-    package func store(successors batch: DelayedBatch, completion: @escaping (DelayReply) -> Void) {
+    /// Makes one attempt.
+    package func store(successors batch: DelayedBatch, completion: @escaping (SuccessorReply) -> Void) {
         guard let location = location(of: batch.target, day: batch.day) else {
             createTopic(batch.day)
-            return completion(.retry)
+            return awaitCreation(of: batch.day, until: context.loop.now + .seconds(1), completion: completion)
         }
         let kind: DelayRequest.Kind = context.node.blockedFeatures[.jmsScheduler] == nil ? .storeSuccessors : .store
-        send(DelayRequest(batch, kind: kind), toLeaderOf: location, within: .seconds(5), completion: completion)
+        send(DelayRequest(batch, kind: kind), toLeaderOf: location, within: .seconds(5)) { reply in
+            switch reply {
+            case .done: completion(.stored)
+            case .refused: completion(.logClosed)
+            case .retry, .unknown: completion(.retry)
+            }
+        }
+    }
+
+    /// A refusal is remembered only briefly, so the release's next attempt could miss it.
+    private func awaitCreation(of day: DueDay, until deadline: Instant, completion: @escaping (SuccessorReply) -> Void)
+    {
+        guard context.view.topic(day.topic) == nil, context.loop.now < deadline, !isClosed else {
+            return completion(.retry)
+        }
+        guard refusals[day] == nil else { return completion(.topicRefused) }
+        _ = context.loop.schedule(at: context.loop.now + .milliseconds(10)) { [self] in
+            awaitCreation(of: day, until: deadline, completion: completion)
+        }
     }
 }

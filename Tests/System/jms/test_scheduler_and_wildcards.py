@@ -1,10 +1,12 @@
 """Schedules and queue wildcards with restarts, permissions and bad input. The Java jobs cover their ordinary use."""
+import resource
 import subprocess
 import time
 
 import pika
 import pytest
 from amqp_fixtures import connect, count, make_amqp  # noqa: F401
+from command_line import martlet
 from crc32c import crc32c
 from harness import ROOT, free_port, until
 from jms_fixtures import jms, make_jms, manage_scheduler, scheduled, take_all  # noqa: F401
@@ -14,6 +16,7 @@ from openwire_client import Client, Refused, Type, logged_in, negotiated, topic
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
 HOUR = 3600
+DAY = 24 * HOUR
 LATER = {"AMQ_SCHEDULED_DELAY": HOUR * 1000}
 ENDLESS = {"AMQ_SCHEDULED_PERIOD": 100, "AMQ_SCHEDULED_REPEAT": -1}
 
@@ -81,6 +84,41 @@ def test_a_damaged_job_is_reported_and_continues_after_a_repair(make_jms, clock_
     rename_header(b"amqp-lost", b"amqp-wait")
     client = logged_in(broker.start().jms_port).subscribe("jobs")
     assert [client.receive().text for _ in range(3)] == ["tick"] * 3
+
+
+def test_a_job_whose_next_delay_log_is_refused_delays_no_others_and_stays_on_time(make_jms, clock_at):
+    start = (int(time.time()) // DAY - 60) * DAY + 12 * HOUR
+    broker = make_jms(environment=clock_at(start))
+    client = logged_in(broker.jms_port)
+    client.send("jobs", "first", properties={"AMQ_SCHEDULED_DELAY": 1})
+    # Creates the queue for browsing while there are partitions left.
+    scheduled(client)
+    resource.prlimit(broker.process.pid, resource.RLIMIT_NOFILE, (128, 128))
+    # The controller learns of the new limit with the next heartbeat.
+    until(lambda: martlet(broker, "topic", "create", "many", "--partitions", "100", "--dry-run", check=False).returncode)
+    with pytest.raises(Refused, match="not stored"):
+        for days in range(100, 200):
+            client.send(topic("filler"), properties={"AMQ_SCHEDULED_DELAY": days * DAY * 1000})
+    manage_scheduler(client, "REMOVEALL", ACTION_START_TIME=(start + 90 * DAY) * 1000)
+
+    def due_on(day):
+        return scheduled(client, ACTION_START_TIME=(start + day * DAY) * 1000,
+                         ACTION_END_TIME=(start + day * DAY + 23 * HOUR) * 1000)
+
+    client.send("jobs", "job", properties={
+        "AMQ_SCHEDULED_DELAY": 1, "AMQ_SCHEDULED_PERIOD": 5 * DAY * 1000, "AMQ_SCHEDULED_REPEAT": 1})
+    channel = connect(broker).channel()
+    until(lambda: count(channel, "jobs") == 2)
+    client.send("jobs", "other", properties={"AMQ_SCHEDULED_DELAY": 1})
+    until(lambda: count(channel, "jobs") == 3)
+    assert [due_on(0), due_on(5)] == [[], ["job"]]
+    broker.kill()
+    broker.environment |= clock_at(start + 5 * DAY + HOUR)
+    channel = connect(broker.start()).channel()
+    until(lambda: count(channel, "jobs") >= 4)
+    client = logged_in(broker.jms_port)
+    assert scheduled(client) == []
+    assert [delivery.text for delivery in take_all(client, "jobs")] == ["first", "job", "other", "job"]
 
 
 def test_running_jobs_can_be_removed(jms):

@@ -216,11 +216,14 @@ final class DelayedMessages {
         scheduleSweep()
         // Successors come first, so that a job can be canceled while its queue is full.
         SuccessorWriter.store(for: release, of: exchange, progress: progress, engine: engine) {
-            [self, engine] areStored in
+            [self, engine] outcome in
             DelayedFanout(release.batch, exchangeId: release.exchangeId, progress: progress, engine: engine) {
                 [self] reply in
-                if reply == .done, areStored { unfinishedReleases[id] = nil }
-                completion(areStored ? reply : .retry, progress.servedDurableQueues)
+                if reply == .done, outcome == .stored { unfinishedReleases[id] = nil }
+                var served = progress.servedDurableQueues
+                // Not kept in `progress`, because another leader may decide otherwise unless the mark is committed.
+                if case .diverted(let mark) = outcome { served.insert(mark) }
+                completion(outcome == .stored ? reply : .retry, served)
             }.scheduleStep()
         }
     }

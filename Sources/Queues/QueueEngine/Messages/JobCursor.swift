@@ -40,7 +40,10 @@ package final class JobCursor {
 
     private let engine: LoopEngine
     private let exchangeId: Uuid
+    private let firstKey: DueKey
     private let lastDue: Int
+    /// The records of diverted jobs are due at this time, whenever their next delivery is; see `SuccessorWriter`.
+    private let diversionTime: Int64
     private let request: FieldTable
     private var position: DueKey
     /// The last leader's metadata offset. That leader may have moved a job to a topic that this broker does not know yet.
@@ -51,10 +54,13 @@ package final class JobCursor {
         self.engine = engine
         exchangeId = exchange.id
         lastDue = filter.dueTimes.upperBound
-        position = DueKey(due: Int64(filter.dueTimes.lowerBound), offset: .min)
+        firstKey = DueKey(due: Int64(filter.dueTimes.lowerBound), offset: .min)
+        diversionTime = DueDay(of: engine.delays.time(forExchange: exchange.id)).lastMillisecond.milliseconds
+        position = min(firstKey, DueKey(due: diversionTime, offset: .min))
         var request: FieldTable = [
             "action": .text((cancels ? JobSearch.Action.cancel : .list).rawValue), "exchange": .text("\(exchange.id)"),
-            "vhost": .text(exchange.declaration.host.bytes), "last_due": .long(lastDue),
+            "vhost": .text(exchange.declaration.host.bytes), "first_due": .long(filter.dueTimes.lowerBound),
+            "last_due": .long(lastDue),
             "headers": .table(filter.headers), "metadata": .long(Int(engine.table.endOffset.rawValue)),
         ]
         request["reader"] = filter.reader.map {
@@ -92,6 +98,7 @@ package final class JobCursor {
         guard engine.hasControllerSession, engine.table.endOffset >= requiredMetadata else {
             return retry("this broker's metadata is out of date")
         }
+        if position.due > diversionTime { position = max(position, firstKey) }
         guard let day = nextDay() else { return completion(.end) }
         guard let leader = engine.delays.leader(forExchange: exchangeId, day: day) else {
             return retry("\(day.topic) has no leader")
@@ -139,7 +146,10 @@ extension LoopEngine {
                 of: SessionOptions(user: user, isTrusted: reader["trusted"]?.isTrue == true),
                 through: reader["exchange"]?.shortString ?? "", in: host)
         }
+        let firstDue = request["first_due"]?.number ?? 0
         let search = JobSearch(action, exchange: exchange, after: after, lastDue: Int64(lastDue)) { record in
+            let due = record.forwardedDueTime ?? record.timestamp.milliseconds
+            guard due >= firstDue, due <= lastDue else { return false }
             let message = Message.of(record, in: "")
             return headers.fields.allSatisfy { message.properties.header($0.name.description) == $0.value }
                 && access?.allows(message.routingKey) ?? true

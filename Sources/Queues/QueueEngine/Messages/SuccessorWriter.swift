@@ -8,6 +8,9 @@
 // After downtime, an occurrence can be due later than its batch's day. Its record then has the header `amqp-forward`, with
 // the due time in decimal, and its release only stores it again.
 //
+// If the controller refuses a day's topic, its batch is diverted to the end of the current day, with the same header. The
+// release records that decision before the batch is stored, because the topic may be available by the next attempt.
+//
 // Owner: the engine's event loop.
 
 import AmqpEncoding
@@ -18,6 +21,13 @@ import DelayedDelivery
 import Records
 
 final class SuccessorWriter {
+    enum Outcome: Equatable {
+        case stored
+        case incomplete
+        /// The next attempt can continue once the release has recorded this `SuccessorMark`.
+        case diverted(mark: Uuid)
+    }
+
     static let forwardHeader = "amqp-forward"
     private static let recordsPerStep = 100
 
@@ -31,18 +41,18 @@ final class SuccessorWriter {
     private let release: ExchangeRelease
     private let progress: DelayedFanout.Progress
     private let now: Timestamp
-    private let completion: (Bool) -> Void
+    private let completion: (Outcome) -> Void
     private var reader: RecordReader?
     /// In the order of their sequence numbers, in which a delay log must receive them.
     private var groups: [Group] = []
 
-    /// `release` must be validated. `completion` receives whether all successors are stored.
+    /// `release` must be validated.
     static func store(
         for release: ExchangeRelease, of exchange: Exchange, progress: DelayedFanout.Progress, engine: LoopEngine,
-        completion: @escaping (Bool) -> Void
+        completion: @escaping (Outcome) -> Void
     ) {
         guard exchange.isScheduler, !progress.servedDurableQueues.contains(SuccessorMark.all) else {
-            return completion(true)
+            return completion(.stored)
         }
         let writer = SuccessorWriter(release, progress: progress, engine: engine, completion: completion)
         engine.delays.steps.add(writer.readRecords)
@@ -50,7 +60,7 @@ final class SuccessorWriter {
 
     private init(
         _ release: ExchangeRelease, progress: DelayedFanout.Progress, engine: LoopEngine,
-        completion: @escaping (Bool) -> Void
+        completion: @escaping (Outcome) -> Void
     ) {
         self.release = release
         self.progress = progress
@@ -77,7 +87,7 @@ final class SuccessorWriter {
 
     private func successor(of record: Record) -> Occurrence? {
         let message = Message.of(record, in: "")
-        guard let time = record.header(SuccessorWriter.forwardHeader).flatMap({ Int64($0.string) }) else {
+        guard let time = record.forwardedDueTime else {
             return engine.conventions.occurrence(after: message, now: now)
         }
         return Occurrence(message, due: Timestamp(milliseconds: time), earliestDue: Timestamp(milliseconds: time))
@@ -85,9 +95,13 @@ final class SuccessorWriter {
 
     private func storeNextGroup() {
         groups.removeAll { progress.servedDurableQueues.contains(SuccessorMark.day($0.day)) }
-        if let group = groups.first { return store(group, from: group.day) }
+        if let group = groups.first { return store(group, from: interimDay(for: group) ?? group.day) }
         progress.servedDurableQueues.insert(SuccessorMark.all)
-        completion(true)
+        completion(.stored)
+    }
+
+    private func interimDay(for group: Group) -> DueDay? {
+        SuccessorMark.interimDay(for: group.day, among: release.servedQueues)
     }
 
     private func store(_ group: Group, from firstDay: DueDay) {
@@ -95,11 +109,13 @@ final class SuccessorWriter {
         while engine.delays.isDeleted(day) { day = DueDay(of: day.end) }
         engine.delays.store(successors: batch(of: group, for: day)) { [self, day] reply in
             switch reply {
-            case .done:
+            case .stored:
                 progress.servedDurableQueues.insert(SuccessorMark.day(group.day))
                 storeNextGroup()
-            case .refused: store(group, from: DueDay(of: day.end))
-            case .retry, .unknown: completion(false)
+            case .logClosed: store(group, from: DueDay(of: day.end))
+            case .topicRefused where interimDay(for: group) == nil && DueDay(of: now) < group.day:
+                completion(.diverted(mark: SuccessorMark.diversion(of: group.day, to: DueDay(of: now))))
+            case .topicRefused, .retry: completion(.incomplete)
             }
         }
     }
@@ -116,7 +132,7 @@ final class SuccessorWriter {
             if due >= day.end {
                 headers.append(
                     RecordHeader(key: SuccessorWriter.forwardHeader, value: ByteSlice("\(due.milliseconds)".utf8)))
-                due = occurrence.earliestDue
+                due = min(occurrence.earliestDue, day.lastMillisecond)
             }
             Message.append([occurrence.message], to: &builder, at: max(due, day.start), adding: headers)
         }
@@ -124,4 +140,14 @@ final class SuccessorWriter {
             builder.finishUncompressed(), for: DelayTarget(exchange: release.exchangeId),
             metadataOffset: release.metadataOffset, sentAt: now)
     }
+}
+
+extension Record {
+    /// For a job whose record is due before its next delivery, the time of that delivery in milliseconds.
+    var forwardedDueTime: Int64? { header(SuccessorWriter.forwardHeader).flatMap { Int64($0.string) } }
+}
+
+extension DueDay {
+    /// When the records of diverted jobs are due.
+    var lastMillisecond: Timestamp { Timestamp(milliseconds: end.milliseconds - 1) }
 }
