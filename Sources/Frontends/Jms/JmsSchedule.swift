@@ -157,7 +157,8 @@ extension Message {
     /// is unchecked, and a due time that no delay log accepts would block all other jobs.
     var isJob: Bool { JmsNames.delayedExchanges.contains(exchange) && !isDeadLetter }
 
-    /// Sets `JMSExpiration` for a message that enters its queues at `time`. Nil if it does not expire.
+    /// Sets `JMSExpiration` for a message that enters its queues at `time`. Nil if it does not expire. As in ActiveMQ,
+    /// `JMSTimestamp` moves too, so that their difference remains the time to live.
     func startingLifetime(at time: Timestamp) -> Message? {
         guard let timeToLive, var envelope = properties.header(JmsHeader.envelope.description)?.table else {
             return nil
@@ -165,6 +166,10 @@ extension Message {
         envelope[JmsHeader.expiration] = .long(Int(time.milliseconds) + timeToLive)
         var properties = properties
         properties.headers?[JmsHeader.envelope] = .table(envelope)
+        if properties.has(.timestamp) {
+            properties.setTimestamp(seconds: time.milliseconds / 1000)
+            properties.headers?[JmsHeader.timestamp] = .long(Int(time.milliseconds))
+        }
         return try? Message(exchange: exchange, keys: keys, properties: properties, body: body, from: source)
     }
 

@@ -141,8 +141,7 @@ struct OutgoingMessage {
         }
         set(.messageId, or: JmsHeader.messageId, to: message.id.storedText)
         if message.timestamp > 0 {
-            properties[.timestamp] = ShortString(
-                (0..<8).map { UInt8(truncatingIfNeeded: (message.timestamp / 1000) >> (56 - 8 * $0)) })
+            properties.setTimestamp(seconds: message.timestamp / 1000)
             add(JmsHeader.timestamp, value: .long(Int(message.timestamp)))
         }
         set(.type, or: JmsHeader.type, to: message.type)
@@ -188,6 +187,12 @@ extension JmsMessage {
         } catch {
             throw .messageFormat("\(error)")
         }
+    }
+}
+
+extension Properties {
+    mutating func setTimestamp(seconds: Int64) {
+        self[.timestamp] = ShortString((0..<8).map { UInt8(truncatingIfNeeded: seconds >> (56 - 8 * $0)) })
     }
 }
 

@@ -54,13 +54,15 @@ def test_jms_amqp_and_kafka_clients_exchange_messages_across_brokers(cluster):
     assert kcat(cluster, "-C", "-t", "queue.to-kafka", "-o", "beginning", "-e", "-f", "%s") == TEXT
 
 
-def test_recurring_messages_have_an_expiration_time_on_every_broker(cluster):
+def test_recurring_messages_have_their_expiration_and_arrival_times_on_every_broker(cluster):
     clients = [logged_in(int(url.rpartition(":")[2])) for url in cluster.urls]
     expiration = int(time.time() + 3600) * 1000
     clients[0].send("ticks", properties={"AMQ_SCHEDULED_PERIOD": 100, "AMQ_SCHEDULED_REPEAT": 1}, expiration=expiration)
     for client in clients:
         client.subscribe("ticks")
-        assert expiration < client.receive().expiration < client.receive().expiration
+        first, second = client.receive(), client.receive()
+        assert expiration < first.expiration < second.expiration
+        assert 0 < first.broker_times[0] < second.broker_times[0]
         client.unsubscribe()
 
 

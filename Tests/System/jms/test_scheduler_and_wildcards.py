@@ -192,6 +192,24 @@ def test_the_lifetime_of_a_late_message_begins_at_its_delivery(jms):
     assert delivery.expiration >= restarted_at + int(properties.expiration)
 
 
+def test_deliveries_get_a_new_timestamp_only_with_a_time_to_live(jms):
+    client = logged_in(jms.jms_port).subscribe("jobs")
+    twice = {"AMQ_SCHEDULED_PERIOD": 10, "AMQ_SCHEDULED_REPEAT": 1}
+    client.send("jobs", properties=twice, timestamp=5000)
+    assert [client.receive().timestamp for _ in range(2)] == [5000, 5000]
+    client.send("jobs", properties=twice, timestamp=5000, expiration=int(time.time() + HOUR) * 1000)
+    first, second = client.receive(), client.receive()
+    assert 5000 < first.timestamp < second.timestamp
+    assert first.expiration - first.timestamp == second.expiration - second.timestamp
+
+
+def test_a_full_queue_does_not_reject_a_job(jms):
+    channel = connect(jms).channel()
+    channel.queue_declare("jobs", durable=True, arguments={"x-max-length": 1, "x-overflow": "reject-publish"})
+    logged_in(jms.jms_port).send("jobs", properties={"AMQ_SCHEDULED_PERIOD": 10, "AMQ_SCHEDULED_REPEAT": 2})
+    until(lambda: count(channel, "jobs") == 3)
+
+
 def test_a_job_continues_in_a_queue_that_is_created_again(jms):
     client = logged_in(jms.jms_port)
     client.send("jobs", "tick", properties=ENDLESS)

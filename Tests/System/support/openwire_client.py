@@ -192,6 +192,7 @@ class Delivery:
     is_first_of_group: bool
     expiration: int
     original_destination: bytes
+    timestamp: int
 
     @property
     def text(self):
@@ -210,7 +211,7 @@ def read_delivery(cursor):
         cursor.identifier() for _ in range(6))
     _group, _group_sequence, correlation_id = cursor.string(), cursor.integer(4), cursor.string()
     _is_persistent, expiration, _priority = cursor.integer(1), cursor.integer(8), cursor.integer(1)
-    _reply_to, _timestamp, _type = cursor.identifier(), cursor.integer(8), cursor.string()
+    _reply_to, timestamp, _type = cursor.identifier(), cursor.integer(8), cursor.string()
     content, properties = cursor.blob(), cursor.blob()
     assert cursor.take(1) == NULL, "the message has a `data` field"
     _target_consumer, _is_compressed, redeliveries = cursor.identifier(), cursor.integer(1), cursor.integer(4)
@@ -220,7 +221,7 @@ def read_delivery(cursor):
     broker_times, is_first_of_group = (cursor.integer(8), cursor.integer(8)), bool(cursor.integer(1))
     properties = Cursor(properties).primitive_map() if properties else {}
     return Delivery(kind, consumer, destination, message_id, correlation_id, content, properties, redeliveries, user,
-                    producer_transaction, broker_times, is_first_of_group, expiration, original_destination)
+                    producer_transaction, broker_times, is_first_of_group, expiration, original_destination, timestamp)
 
 
 class Client:
@@ -306,14 +307,14 @@ class Client:
 
     def post_message(self, name, text="", *, kind=Type.TEXT_MESSAGE, content=None, properties=None, data=NULL, reply_to=NULL,
                      is_compressed=False, user=None, sequence=None, group=None, is_persistent=True, expiration=0, priority=4,
-                     needs_response=True):
+                     timestamp=0, needs_response=True):
         """Sends a message in the current transaction, if any. `content` replaces the encoded `text`."""
         message_id = nested(Type.MESSAGE_ID, NULL, self.producer, int64(sequence or next(self.numbers)), int64(0))
         content = int32(len(text.encode())) + text.encode() if content is None else content
         return self.post(
             kind, self.producer, destination(name), self.transaction, NULL, message_id, NULL,
             string(group), int32(0), NULL, bytes([is_persistent]), int64(expiration), bytes([priority]),
-            reply_to, int64(0), NULL, blob(content), blob(properties and primitive_map(properties)), data,
+            reply_to, int64(timestamp), NULL, blob(content), blob(properties and primitive_map(properties)), data,
             NULL, bytes([is_compressed]), int32(0), NULL, int64(0), string(user),
             FALSE, FALSE, NULL, int64(0), int64(0), FALSE, needs_response=needs_response)  # Fields that only brokers set.
 

@@ -25,6 +25,12 @@ private enum ConsumerFlag: Int64 {
     case canceled = 32
 }
 
+/// A delivery's arrival time is in the upper bits of its flags. Zero means unknown.
+private enum ArrivalBits {
+    static let shift: Int64 = 8
+    static let validTimes: Range<Int64> = 1..<1 << 54
+}
+
 package struct PeerMessageReader {
     private var reader: ByteReader
 
@@ -194,6 +200,8 @@ package struct PeerMessageReader {
         let flags = try number()
         entry.isPossiblyDelivered = flags & 1 != 0
         entry.isCopy = flags & 2 != 0
+        let arrival = flags >> ArrivalBits.shift
+        if ArrivalBits.validTimes.contains(arrival) { entry.arrival = Timestamp(milliseconds: arrival) }
         return DeliveryRun(entry)
     }
 
@@ -259,14 +267,15 @@ extension ByteWriter {
         put(bytes: inner.finishSlice())
     }
 
-    mutating func put(_ peerMessage: PeerMessage) {
+    /// `withArrival` needs `ClusterFeature.amqpSelectors`, because older brokers take any flag to mean redelivered.
+    mutating func put(_ peerMessage: PeerMessage, withArrival: Bool) {
         switch peerMessage {
         case .call(let queue, let attachmentEpoch, let call):
             put(0, queue: queue, number: attachmentEpoch)
             put(call)
         case .event(let queue, let attachmentEpoch, let event):
             put(1, queue: queue, number: attachmentEpoch)
-            put(event)
+            put(event, withArrival: withArrival)
         case .reattachRequest(let queue, let epoch): put(2, queue: queue, number: Int64(epoch.rawValue))
         case .reattachResponse(let queue, let epoch): put(3, queue: queue, number: Int64(epoch.rawValue))
         case .credit(let client, let count): put(4, Int64(bitPattern: client), Int64(count))
@@ -368,15 +377,18 @@ extension ByteWriter {
         if let selector = options.selector { put(bytes: ByteSlice(Array(selector.text.utf8))) }
     }
 
-    private mutating func put(_ run: DeliveryRun) {
+    private mutating func put(_ run: DeliveryRun, withArrival: Bool) {
         precondition(run.count == 1, "a run must be split before it is encoded")
         let entry = run.entries[0]
         put(entry.id)
         put(bytes: entry.message.envelope, entry.message.body)
-        put(counts: entry.requeueCount, (entry.isPossiblyDelivered ? 1 : 0) | (entry.isCopy ? 2 : 0))
+        put(counts: entry.requeueCount)
+        let flags: Int64 = (entry.isPossiblyDelivered ? 1 : 0) | (entry.isCopy ? 2 : 0)
+        let arrival = entry.arrival.milliseconds
+        put(withArrival && ArrivalBits.validTimes.contains(arrival) ? arrival << ArrivalBits.shift | flags : flags)
     }
 
-    private mutating func put(_ event: QueueEvent) {
+    private mutating func put(_ event: QueueEvent, withArrival: Bool) {
         switch event {
         case .detached: put(0)
         case .appended(let number, let appendResult):
@@ -384,12 +396,12 @@ extension ByteWriter {
             put(appendResult)
         case .deliver(let consumer, let client, let run):
             put(2, consumer, Int64(bitPattern: client))
-            put(run)
+            put(run, withArrival: withArrival)
         case .response(let number, let response):
             put(3, number)
             put(counts: response.readyCount, response.consumerCount)
             put(response.start, response.rejection?.rawValue ?? 0, response.delivery == nil ? 0 : 1)
-            if let run = response.delivery { put(run) }
+            if let run = response.delivery { put(run, withArrival: withArrival) }
         case .dispositionsStored(let count): put(4, Int64(count))
         case .consumerDisplaced(let consumer): put(5, consumer)
         case .truncated(let end): put(6, end)

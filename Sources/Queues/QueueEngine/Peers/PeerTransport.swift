@@ -127,9 +127,10 @@ final class PeerTransport {
     private func post(to peer: Peer) {
         var writer = ByteWriter(capacity: 4096)
         writer.put(Int64(engine.nodeId.rawValue), peer.generation, peer.acknowledgedCount)
+        let withArrival = image.brokers[peer.id]?.supports(.amqpSelectors) ?? false
         for message in peer.outbox {
             guard writer.count < PeerTransport.targetRequestBytes else { break }
-            writer.put(message)
+            writer.put(message, withArrival: withArrival)
         }
         peer.isBusy = true
         let generation = peer.generation
