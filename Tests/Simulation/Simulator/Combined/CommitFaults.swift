@@ -42,6 +42,10 @@ package final class CommitFaults {
     private var simulator: Simulator { cluster.simulator }
     private var usesShareGroup: Bool { simulator.seed.isMultiple(of: 5) }
     private var rejectsInput: Bool { simulator.seed % 7 == 3 }
+    /// The home loses only its link to the coordinator, after the appends and until the transaction has timed out.
+    private var outlivesTransaction: Bool {
+        fault == .partition && phase == .appended && (simulator.seed / CommitFaults.count).isMultiple(of: 2)
+    }
     private var brokers: [Machine] { cluster.brokers }
     private var home: Machine { brokers[0] }
     private var anyBroker: Machine { brokers[simulator.number(in: 0...2)] }
@@ -84,8 +88,10 @@ package final class CommitFaults {
         for topic in allLogs {
             // The commit must be able to succeed without the link between the first two brokers.
             // An unreachable delay log also holds up the response, and with it the client's next commit.
-            let unreachable = (simulator.seed / CommitFaults.count).isMultiple(of: 2) ? sourceLogs : ["queue.inputs"]
-            let leader = fault != .unreachableSource ? anyBroker : brokers[unreachable.contains(topic) ? 1 : 2]
+            let sources = (simulator.seed / CommitFaults.count).isMultiple(of: 2) ? sourceLogs : ["queue.inputs"]
+            let unreachable = outlivesTransaction ? [CommitFaults.transactionLog] : sources
+            let isPlaced = fault == .unreachableSource || outlivesTransaction
+            let leader = isPlaced ? brokers[unreachable.contains(topic) ? 1 : 2] : anyBroker
             if cluster.leader(of: topic) !== leader { _ = cluster.moveLeader(of: topic, to: leader) }
         }
     }
@@ -149,15 +155,26 @@ package final class CommitFaults {
 
     // MARK: Faults
 
+    private func leaderLog(of topic: String) -> PartitionLog? {
+        cluster.leader(of: topic)?.broker?.replicas.view.topic(topic)?.replicas[0]?.log
+    }
+
+    private func hasOpenTransaction(in topic: String) -> Bool { leaderLog(of: topic)?.producers.oldestOpenTime != nil }
+
     private func awaitPhase(of mover: AmqpMover) {
         func awaitAppend(to topic: String) {
-            let log = cluster.leader(of: topic)?.broker?.replicas.view.topic(topic)?.replicas[0]?.log
+            let log = leaderLog(of: topic)
             let end = log?.endOffset
             _ = simulator.run(seconds: 10) { log?.endOffset != end || !mover.isCommitting }
         }
         switch phase {
         case .requested: break
         case .random: simulator.pass(upToMicroseconds: 400_000)
+        case .appended where outlivesTransaction:
+            let hasAppended = simulator.run(seconds: 10) {
+                ["queue.left", "queue.right"].allSatisfy(hasOpenTransaction)
+            }
+            expect(hasAppended, rule: "the commit appends to both targets")
         case .appended: awaitAppend(to: "queue.left")
         case .decided:
             awaitAppend(to: "queue.left")
@@ -178,6 +195,15 @@ package final class CommitFaults {
             simulator.pass(seconds: 2)
             restart(home) { $0.kill(power: false) }
         case .powerLoss: restart(victim) { $0.kill(power: true) }
+        case .partition where outlivesTransaction:
+            cluster.separate(home, from: [brokers[1]])
+            let log = leaderLog(of: "queue.left")
+            let isAborted = simulator.run(seconds: 25) {
+                (try? log?.abortedTransactions(in: .zero..<Offset(.max)))?.isEmpty == false
+            }
+            expect(isAborted, rule: "the coordinator aborts the transaction")
+            simulator.addTrace("TIMEOUT of the transaction, before the home's request to commit has arrived")
+            cluster.internet.heal()
         case .partition:
             cluster.separate(victim, from: cluster.machines, for: 7 * QueueCluster.second)
             simulator.pass(seconds: 7)
