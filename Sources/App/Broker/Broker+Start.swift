@@ -21,6 +21,7 @@ import Peers
 import QueueEngine
 import Records
 import ReplicaManagement
+import RocketMq
 import Security
 
 extension Broker {
@@ -70,7 +71,10 @@ extension Broker {
             auditFile: auditFile, onHalt: onHalt)
         broker.watchDirectories()
         let loadedMetadata = Handover(opened.metadata)
-        server.makeShards(configureLoop: broker.internalAmqp.install) {
+        server.makeShards { shard in
+            broker.internalAmqp.install(shard.shares, delays: shard.delays)
+            shard.rocketMq = broker.rocketMq.makeService(shard.context, groups: shard.groups)
+        } completion: {
             broker.internalAmqp.restoreEngines()
             onOpen(broker)
             broker.startMetadata(loadedMetadata.take()) { failure in
@@ -101,7 +105,7 @@ extension Broker {
     private func startMetadata(_ metadata: LoadedMetadata, completion: @escaping @Sendable (StartFailure?) -> Void) {
         let endpoints: [RegisterBrokerRecord.BrokerEndpoint]
         do {
-            endpoints = try server.listen()
+            endpoints = try server.listen() + rocketMq.open(listeners)
             if definitionsProblem == nil {
                 try startQueueListeners()
             }

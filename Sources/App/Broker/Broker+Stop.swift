@@ -11,6 +11,7 @@ package import MetadataService
 import Peers
 import Raft
 import ReplicaManagement
+import RocketMq
 import ShareGroups
 
 extension Broker {
@@ -51,7 +52,9 @@ extension Broker {
         guard !wasStopping else { return }
         node.controllerLoop.post {
             guard let lifecycle = self.withState({ $0.lifecycle })?.value else { return self.stopServing(completion) }
-            self.prepareQueueHandover { lifecycle.shutDown { self.stopServing(completion) } }
+            self.prepareQueueHandover {
+                lifecycle.shutDown { self.rocketMq.awaitClientDeparture { self.stopServing(completion) } }
+            }
         }
     }
 

@@ -20,6 +20,7 @@ import MetadataService
 package import Partitions
 package import QueueEngine
 package import ReplicaManagement
+import RocketMq
 package import Security
 import Synchronization
 
@@ -31,6 +32,7 @@ package final class Broker: Sendable {
     let server: Server
     /// For the node's own requests. Unlike `amqp`, it is available before the definitions are loaded.
     package let internalAmqp: QueueService
+    let rocketMq: RocketMqServer
     let networks: ListenerNetworks
     private let auditFile: AuditFile?
     /// One for each log directory.
@@ -72,6 +74,7 @@ package final class Broker: Sendable {
         self.listeners = listeners
         self.server = server
         internalAmqp = QueueService(replicas, conventions: JmsConventions(node.configuration))
+        rocketMq = RocketMqServer(node, quotas: server.quotas)
         self.onHalt = onHalt
         stallDetectors = replicas.local.directories.map {
             StallDetector(

@@ -121,6 +121,7 @@ extension NodeConfiguration {
         let known = Set(protocols.keys).union(controllerListenerNames).union(listeners.map(\.name))
             .union(amqpListeners.map(\.name).filter { $0 == NodeConfiguration.secureAmqpName })
             .union(openWireListeners.map(\.name))
+            .union(rocketMqListeners.flatMap { [$0.name, NodeConfiguration.rocketMq.name] })
             .union(httpsListeners.map(\.name))
         return configured.keys.sorted().compactMap { name in
             guard let key = ListenerKey(name), !known.contains(key.listener) else { return nil }

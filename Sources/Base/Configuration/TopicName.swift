@@ -44,7 +44,7 @@ package enum TopicName {
     package static func isInternal(_ name: String) -> Bool {
         guard name.utf8.first == UInt8(ascii: "_") else { return false }
         return name == "__consumer_offsets" || name == "__transaction_state" || name == "__share_group_state"
-            || day(ofDelayed: name) != nil
+            || name == RocketMqTopic.state || day(ofDelayed: name) != nil
     }
 
     /// The start of the day covered by the delay log topic `name`, or nil for other topics.

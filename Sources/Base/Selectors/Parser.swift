@@ -4,7 +4,8 @@
 //     conjunction  negation { AND negation }
 //     negation     NOT negation | predicate
 //     predicate    sum [ comparison sum | IS [NOT] NULL | [NOT] BETWEEN sum AND sum
-//                      | [NOT] IN ( string { , string } ) | [NOT] LIKE string [ESCAPE string] ]
+//                      | [NOT] IN ( string { , string } ) | [NOT] LIKE string [ESCAPE string]
+//                      | [NOT] (CONTAINS | STARTSWITH | ENDSWITH) string ]   (RocketMQ only)
 //     sum          product { (+ | -) product }
 //     product      factor { (* | / | %) factor }
 //     factor       (+ | -) factor | ( disjunction ) | literal | name
@@ -44,6 +45,7 @@ struct Parser {
         ".": "put a name that contains a dot in double quotes, as in \"record.key\"",
     ]
 
+    private let dialect: Selector.Dialect
     private var lexer: Lexer
     private var token: Token
     /// The end of the last consumed token.
@@ -55,7 +57,7 @@ struct Parser {
     private var lists: [StringList] = []
     private var patterns: [LikePattern] = []
 
-    static func compile(_ text: String) throws(SelectorError) -> Program {
+    static func compile(_ text: String, dialect: Selector.Dialect) throws(SelectorError) -> Program {
         guard text.utf8.count <= Selector.maxBytes else {
             throw SelectorError(
                 column: text.utf8.prefix(Selector.maxBytes + 1).count { !UTF8.isContinuation($0) },
@@ -63,7 +65,7 @@ struct Parser {
         }
         var lexer = Lexer(text)
         let first = try lexer.next()
-        var parser = Parser(lexer: lexer, token: first)
+        var parser = Parser(lexer: lexer, token: first, dialect: dialect)
         if first.kind != .end {
             let root = try parser.disjunction()
             guard parser.token.kind == .end else { throw parser.unexpected("an operator or the end of the selector") }
@@ -74,7 +76,8 @@ struct Parser {
             patterns: parser.patterns)
     }
 
-    private init(lexer: Lexer, token: Token) {
+    private init(lexer: Lexer, token: Token, dialect: Selector.Dialect) {
+        self.dialect = dialect
         self.lexer = lexer
         self.token = token
     }
@@ -116,6 +119,8 @@ struct Parser {
             node = .isIn(try require(left, toBe: .string), list: try list())
         } else if try take("LIKE") {
             node = .like(try require(left, toBe: .string), pattern: try pattern())
+        } else if let pattern = try substringPattern() {
+            node = .like(try require(left, toBe: .string), pattern: pattern)
         } else {
             guard !isNegated else { throw unexpected("BETWEEN, IN or LIKE") }
             return left
@@ -167,6 +172,18 @@ struct Parser {
             escape = try string().unicodeScalars.first
         }
         patterns.append(LikePattern(text, escape: escape))
+        return patterns.count - 1
+    }
+
+    /// Returns an index in `patterns`, or nil if none of RocketMQ's string operators follows.
+    private mutating func substringPattern() throws(SelectorError) -> Int? {
+        let wildcards = ["CONTAINS": ("%", "%"), "STARTSWITH": ("", "%"), "ENDSWITH": ("%", "")]
+        guard dialect == .rocketMq, case .name(let word) = token.kind,
+            let (before, after) = wildcards[word.uppercased()]
+        else { return nil }
+        try advance()
+        let literal = try string().unicodeScalars.map { "!\($0)" }.joined()
+        patterns.append(LikePattern(before + literal + after, escape: "!"))
         return patterns.count - 1
     }
 

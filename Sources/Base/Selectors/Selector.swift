@@ -12,6 +12,12 @@ package struct Selector: Hashable, Sendable {
         case tooExpensive
     }
 
+    package enum Dialect: Sendable {
+        case jms
+        /// Adds the operators CONTAINS, STARTSWITH and ENDSWITH.
+        case rocketMq
+    }
+
     package static let maxBytes = 4096
     /// The maximum `nodeCount`.
     package static let maxNodes = 256
@@ -28,9 +34,9 @@ package struct Selector: Hashable, Sendable {
     private let program: Program
 
     /// A blank `text` selects every message.
-    package init(_ text: String) throws(SelectorError) {
+    package init(_ text: String, dialect: Dialect = .jms) throws(SelectorError) {
         self.text = text
-        program = try Parser.compile(text)
+        program = try Parser.compile(text, dialect: dialect)
     }
 
     /// The distinct names that the selector reads. `evaluate` asks for their values by index.

@@ -9,10 +9,13 @@ import Synchronization
 
 /// Identifies the request being authorized.
 package struct RequestSource: Sendable {
-    package var api: ApiKey
+    /// Nil for a request of another protocol.
+    package var api: ApiKey?
     package var correlationId: Int32
     package var clientId: String?
     package var listener: String
+    /// The name of a request of another protocol.
+    var foreignName = ""
 }
 
 /// An authorization check and its result.
@@ -55,7 +58,7 @@ package struct AuditEntry: Sendable {
             principal: event.principal, operation: event.operation.name, resourceType: event.resource.type.name,
             resource: event.resource.name, isAllowed: event.decision.isAllowed)
         rule = event.decision.reason
-        request = event.source.api.description
+        request = event.source.api?.description ?? event.source.foreignName
         correlationId = event.source.correlationId
         host = event.host
         clientId = event.source.clientId ?? ""

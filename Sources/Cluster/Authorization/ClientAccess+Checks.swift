@@ -1,9 +1,18 @@
 // Permission checks that request handlers make directly, because only the handler knows when they apply. Each check is
 // audited unless noted otherwise.
 
-import Acl
+package import Acl
 
 extension ClientAccess {
+    /// For front ends whose requests are not Kafka's.
+    package func mayPerform(_ operation: AclOperation, on resource: Resource) -> Bool {
+        allows(operation, resource: resource)
+    }
+
+    package func mayCreate(topic: String) -> Bool {
+        allows(.create, resource: .cluster, hasAlternative: true) || allows(.create, type: .topic, name: topic)
+    }
+
     /// Not audited, because the controller makes the authoritative decision.
     package func mayDelete(topic: String) -> Bool {
         allows(.delete, resource: .cluster, isListing: true)

@@ -74,6 +74,11 @@ package final class ClientAccess {
         source?.correlationId = correlationId
     }
 
+    /// Like `begin`, for a request of another protocol.
+    package func begin(_ name: String, correlationId: Int32, clientId: String?, listener: String) {
+        source = RequestSource(correlationId: correlationId, clientId: clientId, listener: listener, foreignName: name)
+    }
+
     /// Whether the client may perform `operation`. Denials and uncached grants are audited.
     ///
     /// `isListing` disables auditing, for filtering a list down to visible resources. `hasAlternative` disables

@@ -36,11 +36,12 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
     case mirrorGaps
     case atomicCommits
     case jmsScheduler
+    case rocketMq
 
     /// The feature name under which nodes register their level.
     package static let levelName = "martlet.version"
     /// The level of this release.
-    package static let latestLevel: Int16 = 8
+    package static let latestLevel: Int16 = 9
 
     /// The lowest `martlet.version` level that supports the feature; 0 if all releases do.
     package var level: Int16 {
@@ -54,12 +55,13 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
         case .mirrors, .selectors, .amqpSelectors: 6
         case .commitChecks, .mirrorGaps: 7
         case .atomicCommits, .jmsScheduler: 8
+        case .rocketMq: 9
         }
     }
 
     /// Whether an Apache Kafka broker would silently ignore the feature.
     var isIgnoredByKafka: Bool {
-        [.delaysAndIds, .objectStorage, .balance, .mirrors, .selectors, .atomicCommits].contains(self)
+        [.delaysAndIds, .objectStorage, .balance, .mirrors, .selectors, .atomicCommits, .rocketMq].contains(self)
     }
 
     /// Whether Apache Kafka voters drop the metadata that the feature stores.
@@ -83,6 +85,7 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
         case .mirrorGaps: "mirror reset --since, and first copies that skip deleted records"
         case .atomicCommits: "atomic AMQP and JMS commits"
         case .jmsScheduler: "cron schedules and the management of scheduled JMS messages"
+        case .rocketMq: "RocketMQ clients"
         case .bucketWriters: "writer IDs in object storage"
         case .largeQueues: "large numbers of unacked messages and disk reclamation for queues"
         case .queueRecovery: "fsync by default and exact redelivered flags for queues"

@@ -29,10 +29,7 @@ extension Controller {
             topic.replicationFactor == -1, topic.assignments.isEmpty,
             node.origin(of: BrokerKeys.defaultReplicationFactor.name) == .defaultValue
         else { return }
-        let count = image.brokers.values.count { $0.supportsQueues && !$0.isCordoned }
-        topic.replicationFactor = Int16(clamping: min(max(count, 1), 3))
-        let key = Controller.minIsrKey
-        if count >= 3, configuration[key] == nil, layers(topic: [:])[key] == "1" { configuration[key] = "2" }
+        topic.replicationFactor = image.applyQueueReplication(to: &configuration, defaults: layers(topic: [:]))
     }
 
     /// Validates the queue settings of topic `name`. `replicas` lists the replicas of each partition.
@@ -137,6 +134,6 @@ extension ClusterImage {
     package func syncsByDefault(topic name: String) -> Bool {
         if TopicName.queueState.contains(name) { return topics.values.contains { isQueue(topic: $0.name) } }
         return isQueue(topic: name) || TopicName.day(ofDelayed: name) != nil
-            || name.hasPrefix(QueueTopic.deadLettersPrefix)
+            || name.hasPrefix(QueueTopic.deadLettersPrefix) || RocketMqTopic.holdsMovedMessages(name)
     }
 }

@@ -51,7 +51,8 @@ extension MetadataDriver {
         let registered = controller.image.brokers[broker]
         // Prefer the inter-broker listener: other listeners' host names may resolve correctly only on the clients'
         // network.
-        let endpoints = registered?.endpoint(node.interBrokerListener).map { [$0] } ?? registered?.endpoints ?? []
+        let kafkaEndpoints = registered?.endpoints.filter { !NodeConfiguration.rocketMqNames.contains($0.name) } ?? []
+        let endpoints = registered?.endpoint(node.interBrokerListener).map { [$0] } ?? kafkaEndpoints
         let probe = ListenerProbe(count: endpoints.count) { isRefused in
             guard self.isActive, !self.isClosed, self.controller.image.brokers[broker]?.epoch == registered?.epoch
             else { return }

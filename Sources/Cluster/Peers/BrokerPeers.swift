@@ -14,6 +14,19 @@ package import ClusterImage
 package import Environment
 package import KafkaProtocol
 
+package enum PeerFailure: Error {
+    case notSent
+    /// The broker may have handled the request.
+    case noResponse
+
+    fileprivate init(_ error: ChannelError) {
+        switch error {
+        case .unreachable, .full, .unsupported: self = .notSent
+        case .closed, .unanswered, .timedOut, .malformed, .responseTooLarge: self = .noResponse
+        }
+    }
+}
+
 package final class BrokerPeers {
     package let nodeId: NodeId
     private let loop: any EventLoop
@@ -62,13 +75,24 @@ package final class BrokerPeers {
         completion: @escaping (Request.Response?) -> Void
     ) {
         if broker == nodeId, let localHandler { return localHandler(request, completion) }
+        transmit(request, to: broker, lane: lane, timeout: timeout, requiresAllFields: requiresAllFields) {
+            completion(try? $0.get())
+        }
+    }
+
+    /// Like `send`, but tells a request that was never sent from one that may have been handled.
+    func transmit<Request: RequestMessage>(
+        _ request: Request, to broker: NodeId?, lane: NodePeers.Lane, timeout: Duration,
+        requiresAllFields: Bool = false,
+        completion: @escaping (Result<Request.Response, PeerFailure>) -> Void
+    ) {
         guard let broker, let endpoint = image().brokers[broker]?.endpoint(listener) else {
-            return loop.runNext { completion(nil) }
+            return loop.runNext { completion(.failure(.notSent)) }
         }
         let address = SocketAddress(host: endpoint.host, port: endpoint.port)
         contacted[broker] = address
         connections.send(request, to: address, lane: lane, timeout: timeout, requiresAllFields: requiresAllFields) {
-            completion(try? $0.get())
+            completion($0.mapError(PeerFailure.init))
         }
     }
 
@@ -78,7 +102,7 @@ package final class BrokerPeers {
         let fenced = contacted.filter { !image().isUnfenced($0.key) }
         for (broker, address) in fenced.sorted(by: { $0.key < $1.key }) {
             contacted[broker] = nil
-            for lane in [NodePeers.Lane.transactions, .commits, .shares, .delayed, .released] {
+            for lane in NodePeers.Lane.forLeaders {
                 loop.runNext { [connections] in connections.close(address, lane: lane) }
             }
         }

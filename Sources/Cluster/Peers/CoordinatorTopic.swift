@@ -1,6 +1,7 @@
 // The internal topics that store coordinator state: the settings they are created with, and the mapping from a group ID
 // or transactional ID to a partition.
 
+import Basics
 package import Configuration
 package import KafkaProtocol
 
@@ -53,6 +54,17 @@ package struct CoordinatorTopic: Sendable {
                 minInSync(node, setting: BrokerKeys.shareCoordinatorStateTopicMinIsr, replicas: replicas)
             ),
             ("segment.bytes", String(node[BrokerKeys.shareCoordinatorStateTopicSegmentBytes])),
+        ]
+    }
+
+    package static let rocketMq = CoordinatorTopic(
+        name: RocketMqTopic.state, partitionCountSetting: BrokerKeys.rocketMqStateNumPartitions,
+        replicationFactorSetting: BrokerKeys.rocketMqStateReplicationFactor
+    ) { node, replicas in
+        [
+            ("cleanup.policy", "compact"), ("compression.type", "producer"), ("segment.bytes", "67108864"),
+            ("unclean.leader.election.enable", "false"),
+            ("min.insync.replicas", minInSync(node, setting: BrokerKeys.rocketMqStateMinIsr, replicas: replicas)),
         ]
     }
 

@@ -35,6 +35,14 @@ package final class NodePeers {
         case delayed, released
         /// Requests to the coordinators of atomic commits, which must not wait behind markers.
         case commits
+        /// Requests on behalf of RocketMQ clients. Appends and coordinators wait for replication, and reads do not.
+        case rocketMqAppends, rocketMqReads, rocketMqCoordinators
+
+        /// The lanes whose requests are for a partition's leader or a coordinator, whichever broker that is.
+        static let forLeaders: [Lane] = [
+            .transactions, .commits, .shares, .delayed, .released, .rocketMqAppends, .rocketMqReads,
+            .rocketMqCoordinators,
+        ]
     }
 
     private struct Key: Hashable {

@@ -12,6 +12,8 @@ package enum PeerRpc {
     case delay(ByteSlice, reply: (Int8?) -> Void)
     /// An encoded `CommitRequest`. The reply is a `CommitStatus` code, or nil if the broker cannot tell.
     case commit(ByteSlice, reply: (Int8?) -> Void)
+    /// An encoded request on behalf of a RocketMQ client. The reply is empty if the request was not served.
+    case rocketMq(ByteSlice, reply: (ByteSlice) -> Void)
 
     /// The time to add to a timeout for sending or storing `bytes`: one second per 8 MiB. Without it, a large message
     /// could time out on every attempt.
@@ -26,6 +28,9 @@ package enum PeerRpc {
         } else if !request.commit.isEmpty {
             self = .commit(request.commit) { code in
                 respond(WriteShareGroupStateResponse { $0.commit = code ?? $0.commit })
+            }
+        } else if !request.rocketMq.isEmpty {
+            self = .rocketMq(request.rocketMq) { reply in respond(WriteShareGroupStateResponse { $0.rocketMq = reply })
             }
         } else if !request.mail.isEmpty {
             self = .amqp(request.mail) { receipt in respond(WriteShareGroupStateResponse { $0.receipt = receipt }) }
@@ -66,5 +71,16 @@ extension BrokerPeers {
         var request = WriteShareGroupStateRequest()
         request.commit = payload
         send(broker, request: request, lane: .commits, timeout: timeout) { completion($0?.commit) }
+    }
+
+    package func sendRocketMqRequest(
+        _ payload: ByteSlice, to broker: NodeId, lane: NodePeers.Lane, timeout: Duration,
+        completion: @escaping (Result<ByteSlice, PeerFailure>) -> Void
+    ) {
+        var request = WriteShareGroupStateRequest()
+        request.rocketMq = payload
+        transmit(request, to: broker, lane: lane, timeout: timeout + PeerRpc.transferTime(of: payload)) {
+            completion($0.map(\.rocketMq))
+        }
     }
 }

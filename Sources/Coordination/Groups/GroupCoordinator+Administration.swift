@@ -17,7 +17,8 @@ extension GroupCoordinator {
         let types = Set(request.typesFilter.map { $0.lowercased() })
         var response = ListGroupsResponse()
         for groupId in Set(groupIds).union(committedView.changedGroups).sorted() {
-            guard let listed = listed(groupId), states.isEmpty || states.contains(listed.groupState.lowercased()),
+            guard let listed = externalListing(groupId, moment: moment) ?? listed(groupId),
+                states.isEmpty || states.contains(listed.groupState.lowercased()),
                 types.isEmpty || types.contains(listed.groupType)
             else { continue }
             response.groups.append(listed)
@@ -40,6 +41,9 @@ extension GroupCoordinator {
     package mutating func describeGroup(
         _ groupId: String, client: GroupClient, token: ReplyToken<DescribeGroupsResponse.DescribedGroup>, moment: Moment
     ) -> GroupResult {
+        if let external = externalDescription(groupId, moment: moment) {
+            return .responding(token, reply: external, isImmediate: true)
+        }
         var described = DescribeGroupsResponse.DescribedGroup()
         described.groupId = groupId
         let group = committedGroup(groupId)
@@ -60,6 +64,9 @@ extension GroupCoordinator {
     {
         if let group = shareGroups[groupId], group.isEmpty, !group.partitions.isEmpty {
             return beginShareDeletion(groupId, topics: nil, token: token, moment: moment)
+        }
+        guard !hasExternalMembers(groupId, moment: moment) else {
+            return .responding(token, reply: .finished(.nonEmptyGroup))
         }
         var result = GroupResult()
         let isEmpty = classicGroups[groupId]?.isEmpty ?? consumerGroups[groupId]?.isEmpty

@@ -37,7 +37,7 @@ extension GroupCoordinator {
             result.kind = .transaction(
                 producerId: transaction.producerId, epoch: transaction.epoch, permit: transaction.permit)
         }
-        if commit.epoch < 0, commit.memberId.isEmpty {
+        if commit.epoch < 0, commit.memberId.isEmpty, !commit.isFromExternalMember {
             recordOffsetsEvent(
                 commit.groupId, verb: "stored", counts: commit.topics.map(\.partitions.count), by: client,
                 moment: moment)
@@ -52,6 +52,9 @@ extension GroupCoordinator {
         for commit: OffsetCommit, isTransactional: Bool, client: GroupClient, moment: Moment
     ) -> CommitPermission {
         let groupId = commit.groupId
+        if !commit.isFromExternalMember, hasExternalMembers(groupId, moment: moment) {
+            return .rejected(.unknownMemberId)
+        }
         if classicGroups[groupId] != nil {
             let context = context(moment)
             let code = classicGroups[groupId]?.validateCommit(

@@ -17,6 +17,7 @@ extension GroupCoordinator {
     /// Deletes the expired offsets and groups among the next few groups.
     mutating func expire(_ moment: Moment, result: inout GroupResult) {
         if expirySweep.needsStart(at: moment.now) {
+            externalMembers.removeExpired(at: moment.now)
             expirySweep.start(unsortedGroupIds, repeatingAt: moment.now + settings.offsetsRetentionCheckInterval)
         }
         var work = 0

@@ -101,7 +101,8 @@ extension GroupCoordinator {
     ) -> GroupResult {
         var result = GroupResult()
         var response = OffsetDeleteResponse()
-        response.errorCode = deletionError(for: request)
+        response.errorCode =
+            hasExternalMembers(request.groupId, moment: moment) ? .nonEmptyGroup : deletionError(for: request)
         guard response.errorCode == .none else { return .responding(token, reply: response) }
         for topic in request.topics {
             let isSubscribed = isSubscribed(request.groupId, to: topic.name)

@@ -30,6 +30,7 @@ package struct GroupCoordinator: CoordinatorCore {
     var streamsGroups: [String: StreamsGroup] = [:]
     var sharesByTopic = ShareGroupTopicIndex()
     var offsets = OffsetStore()
+    var externalMembers = ExternalMembers()
     var committedView = CommittedView()
     /// Heartbeat leases by group and member. A lease lets a connection repeat an unchanged heartbeat response on its
     /// own.

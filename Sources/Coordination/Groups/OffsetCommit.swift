@@ -50,6 +50,14 @@ package struct OffsetCommit: Sendable {
     /// How long to keep the offsets; negative if the group's retention applies.
     let retentionMs: Int64
     package var topics: [Topic]
+    /// See `ExternalMember`.
+    private(set) var isFromExternalMember = false
+
+    /// As in RocketMQ, the offsets never expire. Otherwise a group that stops for a week would skip its backlog.
+    package init(_ topics: [Topic], ofExternalMemberIn groupId: String) {
+        self.init(topics, of: groupId, by: "", epoch: -1, retentionMs: .max)
+        isFromExternalMember = true
+    }
 
     package init(
         _ topics: [Topic], of groupId: String, by memberId: String, instance: String? = nil, epoch: Int32,

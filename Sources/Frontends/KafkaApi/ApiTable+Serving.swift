@@ -12,6 +12,7 @@ import Bytes
 import CoordinatorRuntime
 import DelayedDelivery
 import KafkaProtocol
+import Listeners
 import Monitoring
 import Peers
 import ShareGroups
@@ -144,6 +145,9 @@ extension ApiTable {
             case .commit(let payload, let reply):
                 guard let commitRequest = CommitRequest(payload) else { return reply(nil) }
                 call.shard.transactions.receive(commitRequest) { reply($0?.rawValue) }
+            case .rocketMq(let payload, let reply):
+                guard let rocketMq = call.shard.rocketMq else { return reply(.empty) }
+                rocketMq.receive(peerRequest: payload, completion: reply)
             case .delay(let payload, let reply):
                 guard let delayRequest = DelayRequest(payload) else { return reply(nil) }
                 call.shard.delays.receive(delayRequest, within: .seconds(4)) { reply($0.rawValue) }

@@ -6,7 +6,7 @@ package import ClientTelemetry
 import ClusterImage
 import Configuration
 import CoordinatorRuntime
-package import DelayedDelivery
+import DelayedDelivery
 package import Environment
 import Groups
 package import KafkaProtocol
@@ -14,7 +14,7 @@ package import Listeners
 package import MetadataService
 import Mirroring
 import Monitoring
-import Quotas
+package import Quotas
 package import ReplicaManagement
 package import Security
 package import ShareGroups
@@ -40,7 +40,7 @@ package final class Server: Sendable {
     package let shareLoops: ShareLoops
     let delayLoops: PerLoop<LoopDelays>
     let mirrorThrottles = MirrorThrottles()
-    let quotas: SharedQuotas
+    package let quotas: SharedQuotas
     /// The maximum throttle time under the request quota.
     let maxRequestDelay: Duration
     private let shards: PerLoop<Shard>
@@ -66,10 +66,9 @@ package final class Server: Sendable {
         maxRequestDelay = .seconds(node.configuration[BrokerKeys.quotaWindowSizeSeconds])
     }
 
-    /// Creates each loop's shard, then runs `completion` on the controller's loop. `configureLoop` runs on each loop, with
-    /// its share group and delayed delivery services.
+    /// Creates each loop's shard, then runs `completion` on the controller's loop. `configureLoop` runs on each loop.
     package func makeShards(
-        configureLoop: @escaping @Sendable (LocalShareGroups, LoopDelays) -> Void,
+        configureLoop: @escaping @Sendable (Shard) -> Void,
         completion: @escaping @Sendable () -> Void
     ) {
         let loops = node.environment.loops
@@ -79,7 +78,7 @@ package final class Server: Sendable {
             loop.post {
                 let shard = Shard(loop: loop, server: self, limits: limits)
                 self.shards.set(shard, in: loop)
-                configureLoop(shard.shares, shard.delays)
+                configureLoop(shard)
                 self.replicas.addViewObserver(Confined(shard.updateView, to: loop))
                 if remaining.decrement() == 0 { self.node.controllerLoop.post(completion) }
             }

@@ -7,7 +7,7 @@ import Basics
 import Bytes
 import ClusterImage
 import Configuration
-import CoordinatorRuntime
+package import CoordinatorRuntime
 package import DataPath
 package import DelayedDelivery
 package import Environment
@@ -57,13 +57,15 @@ package final class Shard {
     package let limits: Limits
     package let context: LoopContext
     package let connections: LoopConnections
-    let groups: GroupCoordinators
+    package let groups: GroupCoordinators
     let transactions: TransactionCoordinators
     package let shares: LocalShareGroups
     /// This loop's part of delayed delivery.
     package let delays: LoopDelays
     /// This loop's part of copying topics from other clusters.
     package let mirrors: LoopMirrors
+    /// Set before the node serves requests.
+    package var rocketMq: (any LoopService)?
     /// Runs tiered storage. Set only on a broker's first loop.
     private let tiering: BucketService?
     /// Fetchers for the replicas that follow leaders on other brokers.
@@ -124,6 +126,7 @@ package final class Shard {
         shares.updateView()
         delays.updateView()
         mirrors.updateView()
+        rocketMq?.updateView()
         tiering?.updateView()
     }
 
@@ -140,6 +143,7 @@ package final class Shard {
             groups: groups.samples, transactions: transactions.states, shares: shares.sample, delays: delays.sample)
         sample.bucket = tiering?.sample
         sample.mirrors = mirrors.samples
+        rocketMq?.add(to: &sample)
         return sample
     }
 
@@ -150,6 +154,7 @@ package final class Shard {
         mirrors.close()
         tiering?.close()
         connections.drain { [self] in
+            rocketMq?.close()
             groups.close()
             shares.close()
             delays.close()

@@ -4,27 +4,43 @@
 
 import Basics
 import Bytes
-import Configuration
+package import Configuration
 import Environment
-import Records
+import MetadataService
+package import Records
+package import ReplicaManagement
 
 /// Thread-safe.
-struct DelaySplit: Sendable {
-    let batch: RecordBatch
-    let configuration: TopicConfiguration
-    let now: Timestamp
+package struct DelaySplit: Sendable {
+    private let batch: RecordBatch
+    private let configuration: TopicConfiguration
+    private let now: Timestamp
     /// The current time, ignoring wall-clock jumps.
-    let guardedNow: Timestamp
+    private let guardedNow: Timestamp
     /// In milliseconds.
-    let maxDelay: Int64
-    let memory: MemoryBudget
+    private let maxDelay: Int64
+    private let memory: MemoryBudget
 
-    struct Parts: Sendable {
+    package struct Parts: Sendable {
         var rest: RecordBatch
         /// One uncompressed batch per due day. The record timestamps are the due times.
-        var delayed: [RecordBatch]
-        var sentAt: Timestamp
-        var reservation: MemoryGrant
+        package let delayed: [RecordBatch]
+        let sentAt: Timestamp
+        package let reservation: MemoryGrant
+
+        /// `view` must contain the target.
+        package func batches(for target: DelayTarget, in view: ClusterView) -> [DelayedBatch] {
+            delayed.map { DelayedBatch($0, for: target, metadataOffset: view.endOffset, sentAt: sentAt) }
+        }
+    }
+
+    package init(_ batch: RecordBatch, configuration: TopicConfiguration, context: LoopContext) {
+        self.batch = batch
+        self.configuration = configuration
+        now = context.node.wallClock
+        guardedNow = context.replicas.local.maintenance.time()
+        maxDelay = Int64(context.node.configuration[BrokerKeys.delayMaxMs])
+        memory = context.node.memory
     }
 
     private final class DayBatchBuilder {
@@ -41,7 +57,7 @@ struct DelaySplit: Sendable {
 
     /// Splits the batch. One invalid delay fails the whole batch. Succeeds with nil if the memory budget for delayed
     /// records is currently exhausted. The `selectRecords` closure returns true for the records that stay in the batch.
-    @Sendable func run() -> Result<Parts?, InvalidBatchError> {
+    @Sendable package func run() -> Result<Parts?, InvalidBatchError> {
         var days: [DueDay: DayBatchBuilder] = [:]
         var byteCount = 0
         var faults: [InvalidBatchError.Fault] = []

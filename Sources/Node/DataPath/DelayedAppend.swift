@@ -32,10 +32,7 @@ struct DelayedAppend {
 
     /// Splits the batch on the thread pool. A nil result means that the memory budget for delayed records is exhausted.
     func start(_ batch: RecordBatch, configuration: TopicConfiguration) {
-        let split = DelaySplit(
-            batch: batch, configuration: configuration, now: context.node.wallClock,
-            guardedNow: context.replicas.local.maintenance.time(),
-            maxDelay: Int64(context.node.configuration[BrokerKeys.delayMaxMs]), memory: context.node.memory)
+        let split = DelaySplit(batch, configuration: configuration, context: context)
         caller.runOnPoolInOrder(split.run) { result in
             switch result {
             case .failure(let error): completion(.failed(AppendFailure(error, replica: replica)))
@@ -83,10 +80,7 @@ struct DelayedAppend {
         if parts.rest.header.recordCount == 0 { replica.hasEmptyBatches.store(true, ordering: .relaxed) }
         caller.pauseConnection()
         caller.startRemoteTime()
-        let batches = parts.delayed.map {
-            DelayedBatch($0, for: target, metadataOffset: context.view.endOffset, sentAt: parts.sentAt)
-        }
-        context.storeDelayed(batches, timeout) { result in
+        context.storeDelayed(parts.batches(for: target, in: context.view), timeout) { result in
             parts.reservation.resize(to: 0)
             switch result {
             case .stored: completion(.append(parts.rest, hasStoredRecords: true))

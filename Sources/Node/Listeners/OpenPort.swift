@@ -10,6 +10,7 @@ package struct OpenPort: Sendable {
         case controller
         case amqp
         case openWire = "openwire"
+        case rocketMq = "rocketmq"
         /// Metrics, health checks and the console.
         case admin
         /// RabbitMQ's management API and the console.

@@ -44,6 +44,9 @@ package final class RequestMemory {
         return hasOversizedMessage
     }
 
+    /// Accounts for memory that a message has taken since it arrived, until `release`.
+    package func reserve(_ count: Int) { heldBytes += count }
+
     package func release(_ count: Int) {
         precondition(count <= heldBytes, "released more bytes than were reserved")
         heldBytes -= count

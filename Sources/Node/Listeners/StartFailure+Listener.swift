@@ -35,6 +35,7 @@ extension OpenPort.Service {
         case .kafka, .controller: "listeners"
         case .amqp: NodeConfiguration.amqpListenersKey
         case .openWire: NodeConfiguration.openWireListenersKey
+        case .rocketMq: NodeConfiguration.rocketMqListenersKey
         case .admin: NodeConfiguration.adminListenerKey
         case .management: NodeConfiguration.managementListenerKey
         }
@@ -44,7 +45,7 @@ extension OpenPort.Service {
     fileprivate func scheme(of listener: Listener, node: NodeConfiguration) -> String {
         switch self {
         case .kafka, .controller, .amqp: listener.name
-        case .openWire: node.tlsListeners.contains(listener.name) ? "ssl" : "tcp"
+        case .openWire, .rocketMq: node.tlsListeners.contains(listener.name) ? "ssl" : "tcp"
         case .admin, .management: listener.name.lowercased()
         }
     }

@@ -110,6 +110,8 @@ package struct LoopSample: Sendable {
     /// one.
     package var bucket: BucketSample?
     package var mirrors: [MirrorSample] = []
+    /// Nil if the loop has neither a RocketMQ listener nor a RocketMQ coordinator.
+    package var rocketMq: RocketMqSample?
 
     package init(
         index: Int, counters: LoopCounters, connections: [String: Int], requestBytes: Int, groups: [GroupSample],

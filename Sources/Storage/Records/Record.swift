@@ -56,18 +56,23 @@ package struct Record: Sendable {
 
     /// The headers in order. Several may have the same key.
     package var headers: [RecordHeader] {
-        var reader = ByteReader(headerBytes)
         var found: [RecordHeader] = []
         found.reserveCapacity(headerCount)
+        forEachHeader { found.append(RecordHeader(key: $0.string, value: $1)) }
+        return found
+    }
+
+    /// Like `headers`, without copying the keys.
+    package func forEachHeader(_ body: (_ key: ByteSlice, _ value: ByteSlice?) -> Void) {
+        var reader = ByteReader(headerBytes)
         do throws(DecodeError) {
             for _ in 0..<headerCount {
                 let key = try reader.readLengthPrefixed("headerKey") ?? .empty
-                found.append(RecordHeader(key: key.string, value: try reader.readLengthPrefixed("headerValue")))
+                body(key, try reader.readLengthPrefixed("headerValue"))
             }
         } catch {
             preconditionFailure("the headers were checked when the record was read")
         }
-        return found
     }
 }
 

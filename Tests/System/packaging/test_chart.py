@@ -98,6 +98,9 @@ def test_chart_knows_which_broker_settings_take_text():
     ({"external": {"host": "mq-{id}.example.com"}}, "external.host requires tls.existingSecret"),
     ({"config": {"listeners": "PLAINTEXT://:9092"}}, "config cannot set listeners"),
     ({"config": {"martlet.openwire.listeners": "tcp://:61616"}}, "set openwire.enabled"),
+    ({"config": {"martlet.rocketmq.listeners": "tcp://:9876"}}, "set rocketmq.enabled"),
+    ({"rocketmq": {"enabled": True, "users": ["shop"]}}, "requires rocketmq.existingSecret"),
+    ({"rocketmq": {"enabled": True, "external": True}}, "requires external.host"),
     ({"config": {"node.id": 1}}, "config cannot set node.id"),
     ({"config": {"sasl.enabled.mechanisms": "SCRAM-SHA-512"}}, "must include PLAIN"),
     ({"config": {"listener.name.clients.ssl.keystore.location": "/keys/clients.pem"}}, "a file that the pods do not have"),
@@ -168,6 +171,28 @@ def test_openwire_is_off_by_default_and_follows_the_tls_and_network_policy_of_ot
     assert for_clients and all({"name": "openwire", "port": port, "targetPort": "openwire"} in ports for ports in for_clients)
     clients, = [rule for rule in objects["NetworkPolicy/mq"]["spec"]["ingress"] if {"port": 9092} in rule["ports"]]
     assert {"port": port} in clients["ports"]
+
+
+@pytest.mark.parametrize("values, scheme", [({}, "tcp"), (ALL_FEATURES, "ssl")], ids=["defaults", "tls"])
+def test_rocketmq_is_off_by_default_and_takes_its_users_from_a_secret(values, scheme):
+    assert "rocketmq" not in yaml.safe_dump(render(values)["StatefulSet/mq"]).lower()
+    is_external = scheme == "ssl"
+    values = values | {"rocketmq": {"enabled": True, "users": ["shop"], "existingSecret": "keys", "external": is_external}}
+    helm("lint", "--strict", CHART, values=values)
+    objects = render(values)
+    assert settings(objects)["martlet.rocketmq.listeners"] == f"{scheme}://:9876"
+    pod = objects["StatefulSet/mq"]["spec"]["template"]["spec"]
+    variables = {each["name"]: each.get("value") or each["valueFrom"] for each in pod["containers"][0]["env"]}
+    assert variables["ROCKETMQ_SECRET_0"] == {"secretKeyRef": {"name": "keys", "key": "shop"}}
+    assert variables["KAFKA_LISTENER_NAME_ROCKETMQ_PLAIN_SASL_JAAS_CONFIG"].endswith(
+        'user_admin="$(ADMIN_PASSWORD)" user_shop="$(ROCKETMQ_SECRET_0)";')
+    assert ("MARTLET_ROCKETMQ_ADVERTISED_LISTENERS" in variables) == is_external
+    assert pod["terminationGracePeriodSeconds"] == 95
+    exposing = [name for name, each in objects.items() if each["kind"] == "Service"
+                and {"name": "rocketmq", "port": 9876, "targetPort": "rocketmq"} in each["spec"].get("ports", [])]
+    assert "Service/mq" in exposing and ("Service/mq-external-0" in exposing) == is_external
+    clients, = [rule for rule in objects["NetworkPolicy/mq"]["spec"]["ingress"] if {"port": 9092} in rule["ports"]]
+    assert {"port": 9876} in clients["ports"]
 
 
 def test_alert_rules_are_valid_and_select_the_job_of_the_pod_monitor(tmp_path):

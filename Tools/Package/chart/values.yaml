@@ -44,7 +44,7 @@ auth:
   existingSecret: ""
 
 tls:
-  # A Secret with the certificate that all nodes share. Enables TLS on all Kafka, AMQP and OpenWire listeners.
+  # A Secret with the certificate that all nodes share. Enables TLS on all Kafka, AMQP, OpenWire and RocketMQ listeners.
   existingSecret: ""
   # The Secret's key for the private key and certificate chain, in one PEM file.
   keystoreKey: tls-combined.pem
@@ -56,6 +56,15 @@ tls:
 openwire:
   # Serves ActiveMQ's JMS clients on port 61616, or 61617 with TLS. They need a user and password, as AMQP clients do.
   enabled: false
+
+rocketmq:
+  # Serves RocketMQ's Remoting clients on port 9876. They sign their requests; admin's secret key is its password.
+  enabled: false
+  # Further access keys. Each is also a key of existingSecret, which holds the secret keys.
+  users: []
+  existingSecret: ""
+  # Gives all RocketMQ clients the addresses of external.host, instead of the pods' names.
+  external: false
 
 # One Service for each broker, for clients outside Kubernetes. Requires TLS.
 external:
@@ -74,7 +83,7 @@ httpHosts: []
 
 networkPolicy:
   enabled: true
-  # The NetworkPolicy peers that may reach the Kafka, AMQP and OpenWire ports. Empty admits all.
+  # The NetworkPolicy peers that may reach the Kafka, AMQP, OpenWire and RocketMQ ports. Empty admits all.
   clientsFrom: []
   # The peers that may reach the console, metrics and management API: by default, the pods in the release's
   # namespace. Empty admits none.

@@ -8,7 +8,7 @@ import Security
 extension NodeConfiguration {
     /// False if the node only connects to `listener`, as a broker does to remote controllers.
     func listens(on listener: String) -> Bool {
-        (listeners + queueListeners).contains { $0.name == listener }
+        (listeners + queueListeners + rocketMqListeners).contains { $0.name == listener }
             || listener == NodeConfiguration.httpsName && usesHttps
     }
 }

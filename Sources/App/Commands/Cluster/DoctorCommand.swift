@@ -184,6 +184,32 @@ struct DoctorChecks {
 
     private var unreportedBrokers: [NodeId] { state.nodes.alive.filter { id in !ports.contains { $0.broker == id } } }
 
+    private var rocketMqProblems: [Finding] {
+        let listeners = ports.filter { $0.service == "rocketmq" }
+        var found: [Finding] = []
+        let lacking = Set(ports.filter { $0.service == "kafka" }.map(\.broker)).subtracting(listeners.map(\.broker))
+        if !listeners.isEmpty, !lacking.isEmpty {
+            found.append(
+                Finding(
+                    isRisk: true, kind: "partial-rocketmq",
+                    text: """
+                        these brokers have no RocketMQ listener, so they delay pulls and cannot ask producers about \
+                        transactional messages: \(DoctorChecks.names(lacking.sorted().map(\.description)))
+                        """,
+                    remedy: "set martlet.rocketmq.listeners on every broker"))
+        }
+        let plaintext = listeners.filter { !$0.isLocal && !$0.isEncrypted }
+        if !plaintext.isEmpty {
+            found.append(
+                Finding(
+                    isRisk: false, kind: "plaintext-rocketmq",
+                    text:
+                        "RocketMQ requests can be read and replayed on the network (\(DoctorChecks.names(of: plaintext)))",
+                    remedy: "on each broker, set ssl.keystore.location and use ssl:// in martlet.rocketmq.listeners"))
+        }
+        return found
+    }
+
     private var portProblems: [Finding] {
         var found: [Finding] = []
         for problem in ports.compactMap(\.problem) where !found.contains(where: { $0.kind == problem.kind }) {
@@ -201,6 +227,7 @@ struct DoctorChecks {
                         "OpenWire clients send passwords and messages unencrypted (\(DoctorChecks.names(of: plaintext)))",
                     remedy: "on each broker, set ssl.keystore.location and use ssl:// in martlet.openwire.listeners"))
         }
+        found += rocketMqProblems
         if !unreportedBrokers.isEmpty {
             found.append(
                 Finding(

@@ -18,12 +18,14 @@ enum RecordDecoder {
         let all = Messages.all.compactMap { $0 as? any RecordKeyMessage.Type }
         let transactionKeys: [any RecordKeyMessage.Type] = [TransactionLogKey.self]
         let shareKeys: [any RecordKeyMessage.Type] = [ShareSnapshotKey.self, ShareUpdateKey.self]
+        let rocketMqKeys: [any RecordKeyMessage.Type] = [RocketMqLockKey.self, RocketMqHalfKey.self]
         switch directory[..<dash] {
         case "__cluster_metadata": self = .metadata
         case "__transaction_state": self = .coordinator(keys: transactionKeys)
         case "__share_group_state": self = .coordinator(keys: shareKeys)
+        case RocketMqTopic.state: self = .coordinator(keys: rocketMqKeys)
         case "__consumer_offsets":
-            let others = (transactionKeys + shareKeys).map { $0.messageName }
+            let others = (transactionKeys + shareKeys + rocketMqKeys).map { $0.messageName }
             self = .coordinator(keys: all.filter { !others.contains($0.messageName) })
         default: return nil
         }

@@ -23,7 +23,7 @@
     X(BIO_meth_new) X(BIO_meth_set_ctrl) X(BIO_meth_set_read) X(BIO_meth_set_write) X(BIO_new) X(BIO_new_mem_buf) X(BIO_set_data) X(BIO_set_flags) X(BIO_set_init) \
     X(ERR_clear_error) X(ERR_error_string_n) X(ERR_get_error) X(ERR_peek_last_error) X(ERR_reason_error_string) \
     X(EVP_DigestFinal_ex) X(EVP_DigestInit_ex) X(EVP_DigestUpdate) X(EVP_MD_CTX_free) X(EVP_MD_CTX_new) \
-    X(EVP_Digest) X(EVP_PKEY_free) X(EVP_md5) X(EVP_sha256) X(EVP_sha512) X(HMAC) X(OPENSSL_cipher_name) X(OPENSSL_init_crypto) X(OPENSSL_sk_num) X(OPENSSL_sk_pop_free) X(OPENSSL_sk_value) X(PEM_read_bio_PrivateKey) \
+    X(EVP_Digest) X(EVP_PKEY_free) X(EVP_md5) X(EVP_sha1) X(EVP_sha256) X(EVP_sha512) X(HMAC) X(OPENSSL_cipher_name) X(OPENSSL_init_crypto) X(OPENSSL_sk_num) X(OPENSSL_sk_pop_free) X(OPENSSL_sk_value) X(PEM_read_bio_PrivateKey) \
     X(PEM_read_bio_X509_AUX) X(PEM_read_bio_X509_CRL) X(X509_CRL_free) X(X509_STORE_add_crl) X(PKCS12_free) X(PKCS5_PBKDF2_HMAC) X(PKCS12_parse) X(SSL_CTX_check_private_key) X(SSL_CTX_ctrl) X(SSL_CTX_free) \
     X(SSL_CTX_get0_certificate) X(SSL_CTX_get_cert_store) X(SSL_CTX_new) X(SSL_CTX_set_cipher_list) X(SSL_CTX_set_ciphersuites) \
     X(SSL_CTX_set_default_verify_paths) X(SSL_CTX_set_options) X(SSL_CTX_set_session_id_context) X(SSL_CTX_set_verify) \
@@ -571,7 +571,9 @@ int martlet_tls_end_in_kernel(int socket) {
 
 // MARK: Password hashing
 
-static const EVP_MD *algorithm(int bits) { return bits == 128 ? ssl.EVP_md5() : bits == 512 ? ssl.EVP_sha512() : ssl.EVP_sha256(); }
+static const EVP_MD *algorithm(int bits) {
+    return bits == 128 ? ssl.EVP_md5() : bits == 160 ? ssl.EVP_sha1() : bits == 512 ? ssl.EVP_sha512() : ssl.EVP_sha256();
+}
 
 int martlet_digest(int bits, const void *bytes, size_t count, uint8_t *digest) {
     return martlet_tls_load() && ssl.EVP_Digest(bytes, count, digest, NULL, algorithm(bits), NULL);

@@ -235,21 +235,23 @@ extension BrokerKeys {
         summary:
             "The free disk space below which the node throttles producers; -1 means twice martlet.disk.reserve.bytes.")
 
-    static let martletSection: [ConfigurationKey] = [
-        threads.key, poolThreads.key, logWriteback.key, oauthbearerAcceptUnsigned.key, adminListener.key,
-        sslReloadIntervalMs.key, httpAllowedHosts.key, logLevel.key, logFormat.key, balance.key,
-        balanceBytesPerSecond.key, balanceCapacityBytes.key, balanceDrain.key, balanceExcludedTopics.key,
-        balanceIntervalMs.key, maxBalanceMoves.key, balanceReplaceAfterMs.key, balanceStayMs.key,
-        balanceTolerancePercent.key, delayMaxMs.key, delayTopicMinIsr.key, delayTopicNumPartitions.key,
-        delayTopicReplicationFactor.key, amqpListeners.key, openWireListeners.key, amqpDefaultUser.key,
-        amqpDefaultPassword.key,
-        amqpDefinitions.key, amqpDefinitionsSkipIfUnchanged.key, amqpDefinitionsMinBrokers.key, loopStallTimeoutMs.key,
-        amqpDefaultVhost.key, amqpGuestRemote.key, amqpConsumerTimeoutMs.key, amqpMessageMaxBytes.key,
-        amqpChannelMax.key,
-        amqpLingerMs.key,
-        memoryBudgetBytes.key, amqpQueuesMaxBytes.key, managementListener.key, console.key, consoleListener.key,
-        consoleRegistryUrl.key, consoleRegistryUserInfo.key, consoleRegistryCaLocation.key,
-        mirrorDir.key, mirrorTopicsIntervalMs.key, mirrorGroupsIntervalMs.key,
-        auditLog.key, diskReserveBytes.key, diskStallTimeoutMs.key, maxOpenSegments.key, diskThrottleBytes.key,
-    ]
+    static let martletSection: [ConfigurationKey] =
+        [
+            threads.key, poolThreads.key, logWriteback.key, oauthbearerAcceptUnsigned.key, adminListener.key,
+            sslReloadIntervalMs.key, httpAllowedHosts.key, logLevel.key, logFormat.key, balance.key,
+            balanceBytesPerSecond.key, balanceCapacityBytes.key, balanceDrain.key, balanceExcludedTopics.key,
+            balanceIntervalMs.key, maxBalanceMoves.key, balanceReplaceAfterMs.key, balanceStayMs.key,
+            balanceTolerancePercent.key, delayMaxMs.key, delayTopicMinIsr.key, delayTopicNumPartitions.key,
+            delayTopicReplicationFactor.key, amqpListeners.key, openWireListeners.key, amqpDefaultUser.key,
+            amqpDefaultPassword.key,
+            amqpDefinitions.key, amqpDefinitionsSkipIfUnchanged.key, amqpDefinitionsMinBrokers.key,
+            loopStallTimeoutMs.key,
+            amqpDefaultVhost.key, amqpGuestRemote.key, amqpConsumerTimeoutMs.key, amqpMessageMaxBytes.key,
+            amqpChannelMax.key,
+            amqpLingerMs.key,
+            memoryBudgetBytes.key, amqpQueuesMaxBytes.key, managementListener.key, console.key, consoleListener.key,
+            consoleRegistryUrl.key, consoleRegistryUserInfo.key, consoleRegistryCaLocation.key,
+            mirrorDir.key, mirrorTopicsIntervalMs.key, mirrorGroupsIntervalMs.key,
+            auditLog.key, diskReserveBytes.key, diskStallTimeoutMs.key, maxOpenSegments.key, diskThrottleBytes.key,
+        ] + rocketMqSection
 }

@@ -42,7 +42,8 @@ extension NodeConfiguration {
 
     /// Whether the node has an authorizer, or any client listener that requires authentication.
     package var isSecured: Bool {
-        hasAuthorizer || (brokerListeners + queueListeners).contains { requiresAuthentication($0.name) }
+        hasAuthorizer || !rocketMqUsers.isEmpty
+            || (brokerListeners + queueListeners + rocketMqListeners).contains { requiresAuthentication($0.name) }
     }
 
     /// Whether the operator has set the default AMQP user or its password.
@@ -76,7 +77,7 @@ extension Listener {
     package var managementProtocolName: String {
         switch name {
         case NodeConfiguration.secureAmqpName: "amqp/ssl"
-        case NodeConfiguration.secureOpenWireName: "openwire/ssl"
+        case NodeConfiguration.openWire.secureName: "openwire/ssl"
         default: name.lowercased()
         }
     }

@@ -69,9 +69,11 @@ extension NodeConfiguration {
         problems += misnamedListenerKeys(protocols)
         let used = Set(listeners.map(\.name) + controllerListenerNames).sorted()
         tlsListeners = used.filter { protocols[$0]?.hasSuffix("SSL") ?? false }
-        tlsListeners += [NodeConfiguration.secureAmqpName, NodeConfiguration.secureOpenWireName].filter { name in
-            queueListeners.contains { $0.name == name }
-        }
+        let secureNames = [
+            NodeConfiguration.secureAmqpName, NodeConfiguration.openWire.secureName,
+            NodeConfiguration.rocketMq.secureName,
+        ]
+        tlsListeners += secureNames.filter { name in (queueListeners + rocketMqListeners).contains { $0.name == name } }
         if usesHttps { tlsListeners.append(NodeConfiguration.httpsName) }
         saslListeners = used.filter { protocols[$0]?.hasPrefix("SASL") ?? false }
         if let clientAuth = configured[BrokerKeys.sslClientAuth.name], clientAuth.value != "none",

@@ -84,7 +84,8 @@ package struct NodeConfiguration: Sendable {
                 if isForStartup { problems += startupProblems }
             }
         }
-        problems += checkHttpListeners() + [checkAmqpListeners()].compactMap(\.self) + checkOpenWireListeners()
+        problems += checkHttpListeners() + [checkAmqpListeners()].compactMap(\.self)
+        problems += NodeConfiguration.openWire.problems(of: self) + checkRocketMqListeners()
         problems += checkBucket(acceptsUnsupported)
         if !problems.contains(where: { $0.key.hasPrefix("group.") }), let problem = problem(withTimesOf: [:]) {
             problems.append(problem)
@@ -152,6 +153,7 @@ package struct NodeConfiguration: Sendable {
         if value.key == BrokerKeys.amqpGuestRemote.name { return isTrue(value.value) && !isTrue(previous.value) }
         let addressKeys = [
             "listeners", adminListenerKey, amqpListenersKey, openWireListenersKey, managementListenerKey,
+            rocketMqListenersKey,
         ]
         return addressKeys.contains(value.key) && !Set(splitList(value.value)).isSubset(of: splitList(previous.value))
     }

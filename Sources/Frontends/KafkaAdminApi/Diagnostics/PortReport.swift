@@ -1,9 +1,9 @@
 // Describes who can use each open port of a node; it enforces nothing. The startup log prints the reports, and `martlet
 // doctor` reads them through DescribeConfigs: one entry per port, named by its address, with tab-separated fields.
 //
-// Three problems are flagged: a web console that other machines can use without authentication, an AMQP `guest` user
-// that a secured node keeps only because an older release allowed it (`.legacy`), and a remote `guest` with the default
-// password. The last one also admits OpenWire clients that send no credentials.
+// These problems are flagged: a web console or RocketMQ port that other machines can use without authentication, a RocketMQ
+// port that nobody can use, an AMQP `guest` user that a secured node keeps only because an older release allowed it
+// (`.legacy`), and a remote `guest` with the default password, which also admits OpenWire clients without credentials.
 
 import Basics
 import Configuration
@@ -42,6 +42,18 @@ package struct PortReport: Sendable {
         case .kafka, .controller:
             isEncrypted = node.tlsListeners.contains(name)
             access = PortReport.kafkaAccess(name, node: node)
+        case .rocketMq:
+            isEncrypted = node.tlsListeners.contains(name)
+            access = PortReport.rocketMqAccess(name, node: node)
+            if !node.admitsRocketMqClients(on: name) {
+                problem = Problem(
+                    kind: "no-rocketmq-users", text: "the node is secured, and refuses all RocketMQ clients",
+                    remedy: "on each broker, add users to \(NodeConfiguration.rocketMqUsersKey)")
+            } else if !node.isSecured, !port.listener.isLoopback {
+                problem = Problem(
+                    kind: "open-rocketmq", text: "other machines can use RocketMQ without a key",
+                    remedy: "on each broker, add users to \(NodeConfiguration.rocketMqUsersKey)")
+            }
         case .admin:
             isEncrypted = port.listener.isHttps
             let console = consoleListener == nil ? "off" : isConsoleAnonymous ? "anyone" : "SASL users"
@@ -89,7 +101,24 @@ package struct PortReport: Sendable {
             } else {
                 "anyone"
             }
-        return clients + (node.hasAuthorizer ? ", limited by ACLs" : ", with all permissions")
+        return clients + permissions(on: node)
+    }
+
+    private static func rocketMqAccess(_ listener: String, node: NodeConfiguration) -> String {
+        guard node.admitsRocketMqClients(on: listener) else { return "nobody" }
+        let clients =
+            if !node.isSecured {
+                "anyone"
+            } else if node.requiresAuthentication(listener) || node.rocketMqUsers.isEmpty {
+                "clients with a trusted certificate"
+            } else {
+                "RocketMQ users"
+            }
+        return clients + permissions(on: node)
+    }
+
+    private static func permissions(on node: NodeConfiguration) -> String {
+        node.hasAuthorizer ? ", limited by ACLs" : ", with all permissions"
     }
 
     @Sendable static func query(

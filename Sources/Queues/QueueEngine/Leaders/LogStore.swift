@@ -4,6 +4,7 @@
 
 import Basics
 import Bytes
+import DataPath
 import Environment
 import Log
 import MetadataService

@@ -40,7 +40,7 @@ final class QueueLog {
     let commits: LogCommits
     private let engine: LoopEngine
     /// Ordered from least to most recently used.
-    private var chunks: [Chunk] = []
+    private var chunks: [RecordChunk] = []
     /// The offset of the pool read that is running, or has failed and delays the next one.
     private var readingOffset: Int64?
     /// The offsets that wait for a pool read. They are read in turn, so that a long scan cannot starve other readers.
@@ -168,7 +168,7 @@ final class QueueLog {
             bytes.count <= QueueLog.readSizes.upperBound, base > .zero,
             // Copy a slice, which could otherwise retain a much larger peer request.
             let batch = RecordBatch(bytes.count == bytes.memory.capacity ? bytes : bytes.copied()),
-            batch.header.baseOffset == base, let chunk = try? Chunk(batch)
+            batch.header.baseOffset == base, let chunk = try? RecordChunk(batch)
         else { return }
         _ = cache(chunk)
     }
@@ -240,7 +240,7 @@ final class QueueLog {
         }
     }
 
-    /// See `Chunk.gaps`. Nil unless the offsets are cached.
+    /// See `RecordChunk.gaps`. Nil unless the offsets are cached.
     func cachedGaps(around offsets: Range<Int64>) -> (before: Range<Int64>, after: Range<Int64>)? {
         chunks.last { $0.range.contains(offsets.lowerBound) }?.gaps(around: offsets)
     }
@@ -252,7 +252,7 @@ final class QueueLog {
     }
 
     /// Returns the chunk that contains `offset`, or nil while it is being read.
-    func chunk(at offset: Int64) -> Chunk? {
+    func chunk(at offset: Int64) -> RecordChunk? {
         wasUsed = true
         if let index = chunks.lastIndex(where: { $0.range.contains(offset) }) {
             if index + 1 < chunks.count { chunks.append(chunks.remove(at: index)) }
@@ -264,7 +264,7 @@ final class QueueLog {
         let range = readRange(from: offset)
         let share = isStream ? .max : QueueLog.sharedReadBytes / max(1, engine.leaders.readCache.logCount)
         let size = min(max(share, QueueLog.readSizes.lowerBound), QueueLog.readSizes.upperBound)
-        if let chunk = try? Chunk(log, offsets: range, maxBytes: size, size: .small, access: .memoryOnly) {
+        if let chunk = try? RecordChunk(log, offsets: range, maxBytes: size, size: .small, access: .memoryOnly) {
             return cache(chunk)
         }
         if waitingReads.count < QueueLog.maxWaitingReads { waitingReads.append(offset) }
@@ -280,7 +280,7 @@ final class QueueLog {
         if let readingOffset { readOnPool(readRange(from: readingOffset), size: .small) }
     }
 
-    private func readOnPool(_ range: Range<Offset>, size: QueueReadCache.ReadSize) {
+    private func readOnPool(_ range: Range<Offset>, size: RecordChunk.ReadSize) {
         let cache = engine.leaders.readCache
         isAwaitingMemory = true
         defer { if isAwaitingMemory { engine.leaders.markDue(queue.id) } }
@@ -288,19 +288,19 @@ final class QueueLog {
             isAwaitingMemory = false
             engine.context.runOnPool(for: .reads) {
                 Result {
-                    try Chunk(
+                    try RecordChunk(
                         log, offsets: range, maxBytes: QueueLog.readSizes.upperBound, size: size, access: .mayBlock)
                 }
             } completion: { [self] result in
                 defer { cache.finishRead(size) }
                 guard !engine.isClosed else { return }
-                if case .failure(is Chunk.TooLarge) = result { return readOnPool(range, size: .large) }
+                if case .failure(is RecordChunk.TooLarge) = result { return readOnPool(range, size: .large) }
                 finishReading(result)
             }
         }
     }
 
-    private func finishReading(_ result: Result<Chunk, any Error>) {
+    private func finishReading(_ result: Result<RecordChunk, any Error>) {
         let delay: Duration
         switch result {
         case .success(let chunk):
@@ -329,7 +329,7 @@ final class QueueLog {
         }
     }
 
-    private func cache(_ chunk: Chunk) -> Chunk {
+    private func cache(_ chunk: RecordChunk) -> RecordChunk {
         // Reads from memory continue while a failed read waits for its retry.
         if readingOffset == nil { unreadableSince = nil }
         let maxCount = isStream ? QueueLog.maxChunks.ofStream : QueueLog.maxChunks.ofQueue

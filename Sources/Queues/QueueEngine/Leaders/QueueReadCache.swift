@@ -1,25 +1,17 @@
 // Limits the memory that one event loop's `QueueLog`s use for cached chunks and for reads in progress.
 //
-// The size of a batch is unknown until it is read. A read on the thread pool therefore starts with a small allowance,
-// and is repeated with a large one if that is not enough. The two kinds wait separately, so that queues with large
-// messages do not delay the others.
+// Small and large reads on the thread pool wait separately, so that queues with large messages do not delay the others.
 //
 // Owner: the engine's event loop.
 
 import Synchronization
 import Basics
+import DataPath
 import Environment
 import MetadataService
 
 final class QueueReadCache {
-    /// The raw value is the memory that a read reserves.
-    enum ReadSize: Int {
-        case small = 524_288
-        case large = 16_777_216
-
-        /// This many reads may run on the broker even if the budget is spent.
-        fileprivate var guaranteedCount: Int { self == .small ? 8 : 1 }
-    }
+    typealias ReadSize = RecordChunk.ReadSize
 
     private unowned let engine: LoopEngine
     private let memory: MemoryBudget
@@ -105,4 +97,9 @@ final class QueueReadCache {
         waitingReads = [:]
         timer.cancel()
     }
+}
+
+extension RecordChunk.ReadSize {
+    /// This many reads may run on the broker even if the budget is spent.
+    fileprivate var guaranteedCount: Int { self == .small ? 8 : 1 }
 }

@@ -1,6 +1,6 @@
 // The gzip codec (RFC 1952), using zlib. Concatenated members are read as one stream, as in Java.
 
-import Bytes
+package import Bytes
 import CZlib
 
 /// A gzip decompression stream.
@@ -109,5 +109,14 @@ final class Gzip: DecompressionStream {
         }
         guard result == Z_STREAM_END else { throw .failed(.gzip, "deflate \(result)") }
         return ByteSlice(memory, offset: 0, count: memory.capacity - Int(unsafe stream.avail_out))
+    }
+}
+
+extension ByteSlice {
+    /// The CRC-32 of gzip and zlib, which differs from the CRC-32C of record batches.
+    package var crc32: UInt32 {
+        unsafe withUnsafeBytes { bytes in
+            UInt32(truncatingIfNeeded: unsafe crc32_z(0, bytes.bindMemory(to: UInt8.self).baseAddress, bytes.count))
+        }
     }
 }

@@ -82,3 +82,8 @@ labels:
 {{- define "martlet.job" -}}
 {{ .Release.Namespace }}/{{ include "martlet.name" . }}
 {{- end }}
+
+{{/* Empty unless the RocketMQ listener is enabled. `helm upgrade --reuse-values` may leave out its values. */}}
+{{- define "martlet.rocketmqScheme" -}}
+{{ if (.Values.rocketmq).enabled }}{{ if .Values.tls.existingSecret }}ssl{{ else }}tcp{{ end }}{{ end }}
+{{- end }}

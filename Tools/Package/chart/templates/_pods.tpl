@@ -160,7 +160,8 @@ metadata:
     {{- end }}
 spec:
   {{- /* Handing over the partitions takes up to 30 seconds, and closing the logs follows. */}}
-  terminationGracePeriodSeconds: 60
+  {{- /* RocketMQ clients are served for another 35 seconds in between. */}}
+  terminationGracePeriodSeconds: {{ if include "martlet.rocketmqScheme" $root }}95{{ else }}60{{ end }}
   {{- if $values.oneNodePerMachine }}
   affinity:
     podAntiAffinity:
@@ -192,6 +193,15 @@ spec:
         - name: NODE_PASSWORD
           valueFrom: {secretKeyRef: {name: {{ $secret }}, key: node-password}}
         {{- end }}
+        {{- if include "martlet.rocketmqScheme" $root }}
+        {{- range $index, $user := $values.rocketmq.users }}
+        - name: ROCKETMQ_SECRET_{{ $index }}
+          valueFrom:
+            secretKeyRef:
+              name: {{ required "rocketmq.users requires rocketmq.existingSecret" $values.rocketmq.existingSecret | quote }}
+              key: {{ quote $user }}
+        {{- end }}
+        {{- end }}
         {{- include "martlet.nodeVariables" . | nindent 8 }}
       ports:
         - {name: kafka, containerPort: 9092}
@@ -205,6 +215,9 @@ spec:
         - {name: amqp, containerPort: {{ include "martlet.amqpPort" $root }}}
         {{- if $values.openwire.enabled }}
         - {name: openwire, containerPort: {{ include "martlet.openwirePort" $root }}}
+        {{- end }}
+        {{- if include "martlet.rocketmqScheme" $root }}
+        - {name: rocketmq, containerPort: 9876}
         {{- end }}
         - {name: admin, containerPort: 9644}
         - {name: management, containerPort: 15672}
@@ -266,6 +279,15 @@ context and whether the node is an extra broker.
 {{- range compact (list "CLIENTS" (and $values.external.host "EXTERNAL")) }}
 - name: KAFKA_LISTENER_NAME_{{ . }}_PLAIN_SASL_JAAS_CONFIG
   value: {{ $plain }} user_admin="$(ADMIN_PASSWORD)";
+{{- end }}
+{{- if include "martlet.rocketmqScheme" $root }}
+- name: KAFKA_LISTENER_NAME_ROCKETMQ_PLAIN_SASL_JAAS_CONFIG
+  value: {{ $plain }} user_admin="$(ADMIN_PASSWORD)"
+    {{- range $index, $user := $values.rocketmq.users }} user_{{ $user }}="$(ROCKETMQ_SECRET_{{ $index }})"{{ end }};
+{{- if $values.rocketmq.external }}
+- name: MARTLET_ROCKETMQ_ADVERTISED_LISTENERS
+  value: ssl://{{ required "rocketmq.external requires external.host" $values.external.host | replace "{id}" "$(KAFKA_NODE_ID)" }}:9876
+{{- end }}
 {{- end }}
 {{- if not $values.tls.existingSecret }}
 {{- range list "BROKERS" "CONTROLLER" }}

@@ -11,6 +11,8 @@
   {{- else if kindIs "invalid" $value -}}
   {{- else if eq $key "martlet.openwire.listeners" -}}
     {{- fail "config cannot set martlet.openwire.listeners; set openwire.enabled, which also adds the port to the Services" -}}
+  {{- else if eq $key "martlet.rocketmq.listeners" -}}
+    {{- fail "config cannot set martlet.rocketmq.listeners; set rocketmq.enabled, which also adds the port to the Services" -}}
   {{- else if or (and (hasKey $fixed $key) (ne $key "super.users")) (has $key $perPod) (hasSuffix ".plain.sasl.jaas.config" $key) -}}
     {{- fail (printf "config cannot set %s, because the chart manages that setting" $key) -}}
   {{- else -}}
@@ -127,6 +129,9 @@ share.coordinator.state.topic.replication.factor: {{ $replicas }}
 share.coordinator.state.topic.min.isr: {{ $inSync }}
 martlet.delay.topic.replication.factor: {{ $replicas }}
 martlet.delay.topic.min.isr: {{ $inSync }}
+{{- if include "martlet.rocketmqScheme" . }}
+martlet.rocketmq.state.topic.replication.factor: {{ $replicas }}
+{{- end }}
 martlet.balance: "on"
 martlet.console: all
 martlet.console.listener: CLIENTS
@@ -153,6 +158,9 @@ inter.broker.listener.name: BROKERS
 martlet.amqp.listeners: {{ if $tls }}AMQPS{{ else }}AMQP{{ end }}://:{{ include "martlet.amqpPort" . }}
 {{- if .Values.openwire.enabled }}
 martlet.openwire.listeners: {{ include "martlet.openwireScheme" . }}://:{{ include "martlet.openwirePort" . }}
+{{- end }}
+{{- with include "martlet.rocketmqScheme" . }}
+martlet.rocketmq.listeners: {{ . }}://:9876
 {{- end }}
 martlet.admin.listener: http://0.0.0.0:9644
 martlet.http.allowed.hosts: {{ concat $hosts .Values.httpHosts | toJson }}

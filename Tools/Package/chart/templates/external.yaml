@@ -30,5 +30,8 @@ spec:
     {{- if $.Values.openwire.enabled }}
     - {name: openwire, port: {{ include "martlet.openwirePort" $ }}, targetPort: openwire}
     {{- end }}
+    {{- if and (include "martlet.rocketmqScheme" $) ($.Values.rocketmq).external }}
+    - {name: rocketmq, port: 9876, targetPort: rocketmq}
+    {{- end }}
 {{- end }}
 {{- end }}

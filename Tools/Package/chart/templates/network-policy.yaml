@@ -21,6 +21,9 @@ spec:
         {{- if .Values.openwire.enabled }}
         - port: {{ include "martlet.openwirePort" . }}
         {{- end }}
+        {{- if include "martlet.rocketmqScheme" . }}
+        - port: 9876
+        {{- end }}
         {{- if .Values.external.host }}
         - port: 9095
         {{- end }}

@@ -12,6 +12,9 @@ spec:
     {{- if .Values.openwire.enabled }}
     - {name: openwire, port: {{ include "martlet.openwirePort" . }}, targetPort: openwire}
     {{- end }}
+    {{- if include "martlet.rocketmqScheme" . }}
+    - {name: rocketmq, port: 9876, targetPort: rocketmq}
+    {{- end }}
     - {name: admin, port: 9644, targetPort: admin}
     - {name: management, port: 15672, targetPort: management}
 ---

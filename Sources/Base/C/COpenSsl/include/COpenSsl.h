@@ -118,7 +118,7 @@ int martlet_tls_end_in_kernel(int socket);
 
 // MARK: Password hashing
 
-/// `bits` selects SHA-256 (256), SHA-512 (512), or MD5 (128). `digest` must hold that many bits.
+/// `bits` selects SHA-256 (256), SHA-512 (512), SHA-1 (160) or MD5 (128). `digest` must hold that many bits.
 int martlet_digest(int bits, const void *bytes, size_t count, uint8_t *digest);
 int martlet_hmac(int bits, const void *key, size_t key_size, const void *bytes, size_t count, uint8_t *digest);
 /// PBKDF2 with HMAC.

@@ -1,25 +1,32 @@
-// The unit in which `QueueLog` reads and caches a queue's log.
+// The unit in which front ends that deliver single messages read and cache a log. It omits markers and aborted records.
 
-import Basics
+package import Basics
 import Bytes
-import Log
-import Records
+package import Log
+package import Records
 
 /// The decoded records of consecutive batches.
-final class Chunk: Sendable {
+package final class RecordChunk: Sendable {
     /// The decompression limit for a batch from a Kafka client.
     private static let maxDecompressedBytes = 256 << 20
 
+    /// The size of a batch is unknown until it is read, so a read starts with a small allowance, and is repeated with a
+    /// large one if that is not enough. The raw value is the memory to reserve.
+    package enum ReadSize: Int, Sendable {
+        case small = 524_288
+        case large = 16_777_216
+    }
+
     /// A small read has found a batch that is large, or compressed and therefore of unknown size.
-    struct TooLarge: Error {}
+    package struct TooLarge: Error {}
 
     /// The offsets covered. Some may have no record, and therefore no message.
-    let range: Range<Int64>
-    let records: [Record]
-    let byteCount: Int
+    package let range: Range<Int64>
+    package let records: [Record]
+    package let byteCount: Int
 
     /// Reads starting at the batch that contains the first offset of `offsets`.
-    init(_ log: PartitionLog, offsets: Range<Offset>, maxBytes: Int, size: QueueReadCache.ReadSize, access: DiskAccess)
+    package init(_ log: PartitionLog, offsets: Range<Offset>, maxBytes: Int, size: ReadSize, access: DiskAccess)
         throws
     {
         let batches = try log.batches(
@@ -41,7 +48,7 @@ final class Chunk: Sendable {
             }
             let isCompressed = batch.header.compressionId != 0
             guard size == .large || !isCompressed && batch.header.byteCount <= size.rawValue else { throw TooLarge() }
-            var reader = try RecordReader(try batch.read(), maxDecompressedBytes: Chunk.maxDecompressedBytes)
+            var reader = try RecordReader(try batch.read(), maxDecompressedBytes: RecordChunk.maxDecompressedBytes)
             while let record = try reader.next() { records.append(isCompressed ? record.copied() : record) }
             count += reader.decompressedBytes
         }
@@ -51,7 +58,7 @@ final class Chunk: Sendable {
     }
 
     /// Decodes a batch that a broker built.
-    init(_ batch: RecordBatch) throws {
+    package init(_ batch: RecordBatch) throws {
         var reader = try RecordReader(batch, maxDecompressedBytes: batch.bytes.count)
         var records: [Record] = []
         while let record = try reader.next() { records.append(record) }
@@ -60,12 +67,12 @@ final class Chunk: Sendable {
         byteCount = batch.bytes.count + records.count * MemoryLayout<Record>.stride
     }
 
-    func record(at offset: Int64) -> Record? {
+    package func record(at offset: Int64) -> Record? {
         record(from: offset).flatMap { $0.offset.rawValue == offset ? $0 : nil }
     }
 
     /// The offsets without a record on both sides of the records at `offsets`. Nil if the chunk has no gaps.
-    func gaps(around offsets: Range<Int64>) -> (before: Range<Int64>, after: Range<Int64>)? {
+    package func gaps(around offsets: Range<Int64>) -> (before: Range<Int64>, after: Range<Int64>)? {
         guard records.count < range.count else { return nil }
         let first = offsets.lowerBound
         let index = records.partitionPoint { $0.offset.rawValue >= first }
@@ -77,7 +84,7 @@ final class Chunk: Sendable {
     }
 
     /// The first record at or after `offset`.
-    func record(from offset: Int64) -> Record? {
+    package func record(from offset: Int64) -> Record? {
         // Most chunks have no gaps.
         let guess = Int(offset - range.lowerBound)
         if records.indices.contains(guess), records[guess].offset.rawValue == offset { return records[guess] }

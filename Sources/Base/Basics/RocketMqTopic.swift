@@ -1,0 +1,16 @@
+// The names of the topics that brokers create for RocketMQ clients. Brokers and tools both depend on them.
+
+package enum RocketMqTopic {
+    /// The internal topic for queue locks and half messages.
+    package static let state = "__rocketmq_state"
+    /// Each of these is followed by a consumer group, with a dot after its namespace.
+    package static let retryPrefix = "rocketmq.retry."
+    package static let deadLettersPrefix = "rocketmq.dlq."
+    /// Receives the half messages that were never decided, or whose topic refused them.
+    package static let abandoned = "TRANS_CHECK_MAX_TIME_TOPIC"
+
+    /// Whether the topic may hold the only copy of a message, which its producer cannot send again.
+    package static func holdsMovedMessages(_ name: String) -> Bool {
+        name == state || name == abandoned || name.hasPrefix(retryPrefix) || name.hasPrefix(deadLettersPrefix)
+    }
+}

@@ -1,0 +1,72 @@
+// Finds the user of a request. Remoting has no login: every request carries an access key and a signature, which is the
+// HMAC-SHA1 of its fields and body. The broker needs the plain secret, so the users are those of the listener's PLAIN
+// entry. A client with a TLS certificate need not sign.
+
+import Authorization
+import Basics
+import Configuration
+import Environment
+import Listeners
+import MetadataService
+import Monitoring
+import Remoting
+import Security
+
+struct Authenticator: Sendable {
+    private let secrets: [String: [UInt8]]
+    /// An unsecured node ignores signatures, because the C++ client always sends one.
+    private let admitsAnonymous: Bool
+    private let failureDelay: Duration
+
+    init(_ node: NodeContext) {
+        secrets = node.configuration.rocketMqUsers.mapValues { Array($0.utf8) }
+        admitsAnonymous = !node.configuration.isSecured
+        failureDelay = .milliseconds(node.configuration[BrokerKeys.connectionFailedAuthenticationDelayMs])
+    }
+
+    /// Sets the call's principal.
+    func authenticate(_ call: RemotingCall) throws(Refusal) {
+        let certified = call.session.transport.principal
+        if !secrets.isEmpty, let key = call.fields["AccessKey"], !key.isEmpty {
+            guard isSigned(call.request, by: key) else {
+                throw reject(call, user: key, reason: "the access key is unknown, or the signature is wrong")
+            }
+            call.principal = Principal(user: key)
+        } else if certified != .anonymous || admitsAnonymous {
+            call.principal = certified
+        } else {
+            let remedy =
+                secrets.isEmpty
+                ? "the broker has no users in \(NodeConfiguration.rocketMqUsersKey)"
+                : "give the client an access key and a secret key"
+            throw reject(
+                call, user: call.fields["AccessKey"], reason: "this broker requires signed requests; \(remedy)")
+        }
+        call.session.identities.latest = call.principal
+    }
+
+    private func isSigned(_ request: RemotingFrame, by key: String) -> Bool {
+        // An unknown key takes as long as a known one.
+        let secret = secrets[key]
+        guard let signature = request.fields["Signature"],
+            let expected = try? hmacSha1(of: request.signedBytes, key: secret ?? [0])
+        else { return false }
+        return constantTimeEquals(Array(Base64.encode(expected).utf8), Array(signature.utf8)) && secret != nil
+    }
+
+    private func reject(_ call: RemotingCall, user: String?, reason: String) -> Refusal {
+        let session = call.session
+        let listener = session.connection.listener.name
+        var entry = AuditEntry(
+            principal: user.map { Principal(user: String($0.prefix(255))) } ?? .anonymous, operation: "AUTHENTICATE",
+            resourceType: "LISTENER", resource: listener, isAllowed: false)
+        entry.rule = reason
+        entry.request = call.auditName
+        entry.host = session.host
+        entry.listener = listener
+        call.frontend.node.audit.record(entry)
+        // The pause slows down guessing.
+        session.connection.mute(for: failureDelay)
+        return Refusal(.denied, reason: reason)
+    }
+}

@@ -1,0 +1,147 @@
+// Brings a `LeaderRequest` to the broker that can serve it, and serves those of other brokers.
+//
+//     request   tag (1) | message
+//     reply     0 | message, or: kind of error (1) | response code (4) | reason
+//
+// Owner: the event loop.
+
+import Basics
+import Bytes
+import CoordinatorRuntime
+import DataPath
+import Environment
+import KafkaConnection
+import KafkaProtocol
+import MetadataService
+import Peers
+import Remoting
+import ReplicaManagement
+
+final class LeaderClient {
+    static let retryDelay = Duration.milliseconds(50)
+    /// Longer than a leader waits for its replicas.
+    private static let responseTimeout = RocketMqAppend.timeout + .seconds(2)
+    private static let requestTypes: [any LeaderRequest.Type] = [
+        RocketMqAppend.self, RocketMqPull.self, RocketMqLookup.self, RocketMqListOffsets.self, RocketMqCommit.self,
+        RocketMqFetchOffsets.self, RocketMqMembers.self, RocketMqLock.self, RocketMqPrepare.self, RocketMqDecide.self,
+    ]
+
+    private unowned let frontend: LoopRocketMq
+    private var topicsBeingCreated: Set<String> = []
+
+    init(_ frontend: LoopRocketMq) { self.frontend = frontend }
+
+    private var context: LoopContext { frontend.context }
+
+    /// Repeats the request, where that is safe, until `deadline`. May call back synchronously.
+    func send<Request: LeaderRequest>(
+        _ request: Request, until deadline: Instant, completion: @escaping (Result<Request.Reply, Refusal>) -> Void
+    ) {
+        attempt(request) { [self] result in
+            let canRetry =
+                switch result {
+                case .failure(.notServed): true
+                case .failure(.unknownOutcome): Request.isRepeatable
+                case .failure(.refused), .success: false
+                }
+            guard canRetry, context.loop.now + LeaderClient.retryDelay < deadline else {
+                return completion(result.mapError(\.refusal))
+            }
+            frontend.after(LeaderClient.retryDelay) { self.send(request, until: deadline, completion: completion) }
+        }
+    }
+
+    /// May call back synchronously.
+    func attempt<Request: LeaderRequest>(_ request: Request, completion: @escaping Request.Completion) {
+        let leader: NodeId?
+        let lane: NodePeers.Lane
+        switch request.destination {
+        case .partition(let topicId, let partition):
+            leader = context.peers.leader(of: partition, in: topicId)
+            lane = request is RocketMqAppend ? .rocketMqAppends : .rocketMqReads
+        case .coordinator(let key, let topic):
+            createIfMissing(topic)
+            leader = context.peers.coordinator(of: key, in: topic)
+            lane = .rocketMqCoordinators
+        }
+        guard let leader else { return completion(.failure(.notServed("the partition has no leader"))) }
+        guard leader != context.node.nodeId else { return request.serve(on: frontend, completion: completion) }
+        var writer = ByteWriter(capacity: 1 + request.encodedSize(version: 0))
+        writer.writeInteger(Request.tag)
+        request.write(to: &writer, version: 0)
+        context.peers.sendRocketMqRequest(
+            writer.finishSlice(), to: leader, lane: lane, timeout: LeaderClient.responseTimeout
+        ) { result in
+            switch result {
+            case .success(let reply): completion(LeaderClient.decode(reply, from: leader))
+            case .failure(.notSent): completion(.failure(.notServed("cannot reach broker \(leader)")))
+            case .failure(.noResponse): completion(.failure(.unknownOutcome("broker \(leader) did not respond")))
+            }
+        }
+    }
+
+    func createIfMissing(_ topic: CoordinatorTopic) {
+        guard context.view.topic(topic.name) == nil, topicsBeingCreated.insert(topic.name).inserted else { return }
+        topic.createIfMissing(context) { [self] in
+            frontend.after(.seconds(1)) { [self] in topicsBeingCreated.remove(topic.name) }
+        }
+    }
+
+    // MARK: Requests of other brokers
+
+    func receive(_ payload: ByteSlice, completion: @escaping (ByteSlice) -> Void) {
+        guard !payload.isEmpty, let type = LeaderClient.requestTypes.first(where: { $0.tag == payload[0] }) else {
+            return completion(.empty)
+        }
+        serve(type, from: payload.dropFirst(1), completion: completion)
+    }
+
+    private func serve<Request: LeaderRequest>(
+        _: Request.Type, from bytes: ByteSlice, completion: @escaping (ByteSlice) -> Void
+    ) {
+        var reader = ByteReader(bytes)
+        guard !frontend.isClosed, let request = try? Request(from: &reader, version: 0) else {
+            return completion(.empty)
+        }
+        request.serve(on: frontend) { completion(LeaderClient.encode($0)) }
+    }
+
+    private enum Outcome: UInt8 {
+        case served, notServed, unknown, refused
+    }
+
+    private static func encode(_ result: Result<some Message, LeaderError>) -> ByteSlice {
+        var writer = ByteWriter(capacity: 128)
+        switch result {
+        case .success(let reply):
+            writer.writeInteger(Outcome.served.rawValue)
+            reply.write(to: &writer, version: 0)
+        case .failure(let error):
+            let outcome: Outcome =
+                switch error {
+                case .notServed: .notServed
+                case .unknownOutcome: .unknown
+                case .refused: .refused
+                }
+            writer.writeInteger(outcome.rawValue)
+            writer.writeInteger(error.refusal.code.rawValue)
+            writer.write(utf8: error.refusal.reason)
+        }
+        return writer.finishSlice()
+    }
+
+    private static func decode<Reply: Message>(_ bytes: ByteSlice, from broker: NodeId) -> Result<Reply, LeaderError> {
+        guard !bytes.isEmpty else { return .failure(.notServed("broker \(broker) cannot serve RocketMQ clients")) }
+        var reader = ByteReader(bytes.dropFirst(1))
+        let outcome = Outcome(rawValue: bytes[0])
+        if outcome == .served, let reply = try? Reply(from: &reader, version: 0) { return .success(reply) }
+        let code = (try? reader.readInteger(Int32.self, "code")).flatMap(ResponseCode.init)
+        let reason = bytes.dropFirst(5).string
+        switch (outcome, code) {
+        case (.notServed, _): return .failure(.notServed(reason))
+        case (.unknown, _): return .failure(.unknownOutcome(reason))
+        case (.refused, let code?) where code != .success: return .failure(.refused(Refusal(code, reason: reason)))
+        default: return .failure(.unknownOutcome("broker \(broker) sent a malformed reply"))
+        }
+    }
+}

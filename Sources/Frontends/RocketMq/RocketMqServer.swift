@@ -1,0 +1,109 @@
+// The entry point for RocketMQ's Remoting clients: their listeners, and the state that all event loops share. One port
+// is both name server and broker, and every node accepts every request.
+//
+// A broker without a listener still serves the other brokers, as a partition leader and as a coordinator.
+
+import Basics
+import Bytes
+import ClusterImage
+import Configuration
+package import CoordinatorRuntime
+package import DataPath
+import Environment
+package import KafkaProtocol
+package import Listeners
+package import MetadataService
+package import Quotas
+import Remoting
+
+/// Thread-safe.
+package final class RocketMqServer: Sendable {
+    private static let departurePollInterval = Duration.milliseconds(250)
+
+    let node: NodeContext
+    let quotas: SharedQuotas
+    let authenticator: Authenticator
+    let clients = ClientDirectory()
+    let offsetGuard = OffsetGuard()
+    let loops: PerLoop<LoopRocketMq>
+    let coordinators: PerLoop<CoordinatorDriver<RocketMqCoordinator>>
+
+    package init(_ node: NodeContext, quotas: SharedQuotas) {
+        self.node = node
+        self.quotas = quotas
+        authenticator = Authenticator(node)
+        loops = PerLoop(count: node.environment.loops.count)
+        coordinators = PerLoop(count: node.environment.loops.count)
+    }
+
+    /// Call on each event loop, before `open`.
+    package func makeService(_ context: LoopContext, groups: GroupCoordinators) -> any LoopService {
+        LoopRocketMq(context, groups: groups, server: self)
+    }
+
+    /// Opens the listeners of `martlet.rocketmq.listeners`. Returns the endpoints that the broker must register, so that
+    /// other brokers can put them into routes.
+    package func open(_ listeners: Listeners) throws(StartFailure) -> [RegisterBrokerRecord.BrokerEndpoint] {
+        var endpoints: [RegisterBrokerRecord.BrokerEndpoint] = []
+        for listener in node.configuration.rocketMqListeners {
+            let descriptor = ListenerDescriptor(listener.name, for: .clients, closesIdleConnections: false) {
+                RemotingSession($0, frontend: self.loops[$0.owner.loop.index].value)
+            }
+            let address = try listeners.open(
+                descriptor, as: .rocketMq, for: listener, at: SocketAddress(host: listener.host, port: listener.port),
+                on: node.network(of: listener.name))
+            let isEncrypted = node.configuration.tlsListeners.contains(listener.name)
+            node.logger.info(
+                "broker", message: "serving RocketMQ",
+                fields: [("listener", "\(isEncrypted ? "ssl" : "tcp")://\(address)")])
+            // A second listener of the same scheme serves the VIP port, which clients compute themselves.
+            guard !endpoints.contains(where: { $0.name == listener.name }) else { continue }
+            let advertised = node.configuration.advertisedAddress(ofRocketMq: listener)
+            endpoints.append(
+                RegisterBrokerRecord.BrokerEndpoint(
+                    name: listener.name, host: advertised.host,
+                    port: advertised.port == 0 ? address.port : advertised.port, securityProtocol: isEncrypted ? 1 : 0))
+        }
+        return endpoints
+    }
+
+    /// Keeps a stopping node open until its clients have refreshed their routes, which no error makes them do sooner.
+    /// Call on the controller loop, once the node has left the routes.
+    package func awaitClientDeparture(completion: @escaping () -> Void) {
+        let delay = Duration.milliseconds(node.configuration[BrokerKeys.rocketMqShutdownDelayMs])
+        guard delay > .zero, hasClientsWithAlternative else { return completion() }
+        node.logger.info(
+            "broker", message: "serving RocketMQ clients until they have refreshed their routes",
+            fields: [("milliseconds", "\(delay.wholeMilliseconds)")])
+        awaitClientDeparture(until: node.controllerLoop.now + delay, completion: completion)
+    }
+
+    private var hasClientsWithAlternative: Bool {
+        clients.connectionCount > 0 && loops[0].value.routes.brokers.contains { $0.id != node.nodeId }
+    }
+
+    private func awaitClientDeparture(until deadline: Instant, completion: @escaping () -> Void) {
+        let loop = node.controllerLoop
+        guard loop.now < deadline, hasClientsWithAlternative else { return completion() }
+        _ = loop.schedule(at: loop.now + RocketMqServer.departurePollInterval) {
+            self.awaitClientDeparture(until: deadline, completion: completion)
+        }
+    }
+
+    /// Sends a request to the client of any connection. Reports whether it was sent, on that connection's event loop.
+    func notify(
+        _ connection: ConnectionId, code: NotificationCode, fields: RemotingFields, body: ByteSlice,
+        completion: @escaping @Sendable (Bool) -> Void
+    ) {
+        let loop = loops[connection.loopIndex]
+        loop.confinement.post {
+            completion(loop.value.sessions[connection]?.notify(code, fields: fields, body: body) ?? false)
+        }
+    }
+
+    /// Runs `action` on the event loop of a connection, unless it has closed.
+    func withSession(_ connection: ConnectionId, action: @escaping @Sendable (RemotingSession) -> Void) {
+        let loop = loops[connection.loopIndex]
+        loop.confinement.post { if let session = loop.value.sessions[connection] { action(session) } }
+    }
+}

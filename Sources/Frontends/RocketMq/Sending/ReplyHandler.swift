@@ -1,0 +1,41 @@
+// Passes the reply to a request message on to the waiting producer. Replies are not stored.
+
+import Acl
+import Basics
+import Bytes
+import Environment
+import Listeners
+import MetadataService
+import Remoting
+
+enum ReplyHandler {
+    static func handle(_ call: RemotingCall) throws(Refusal) {
+        let reply = try SendRequest(call.request)
+        try call.require(.write, on: try WireTopic(Routes.replyTopic))
+        call.chargeSent(call.byteCount)
+        let server = call.frontend.server
+        let clientId = reply.properties["REPLY_TO_CLIENT"]?.string ?? ""
+        guard let requester = server.clients.clients(withId: clientId).last else {
+            throw Refusal(.error, reason: "the requester is not connected to this broker")
+        }
+        let transport = call.session.transport
+        let fields: RemotingFields = [
+            "producerGroup": reply.producerGroup, "topic": reply.topic, "defaultTopic": WireTopic.template,
+            "defaultTopicQueueNums": "\(reply.defaultQueueCount)", "queueId": "\(reply.queue)",
+            "sysFlag": "\(reply.systemFlags)", "bornTimestamp": "\(reply.bornTime)", "flag": "\(reply.flag)",
+            "properties": reply.properties.bytes.string, "reconsumeTimes": "\(reply.retryCount)", "unitMode": "false",
+            "bornHost": "\(transport.remoteAddress)", "storeHost": "\(transport.localAddress)",
+            "storeTimestamp": "\(call.frontend.node.wallClock.milliseconds)",
+        ]
+        let respond = Confined(
+            { (isSent: Bool) in
+                guard isSent else { return call.refuse(Refusal(.error, reason: "the requester does not read replies")) }
+                call.respond(fields: [
+                    "msgId": call.session.storeHost.offsetMessageId(of: 0), "queueId": "0", "queueOffset": "0",
+                ])
+            }, to: call.session.loop)
+        server.notify(requester.connection, code: .reply, fields: fields, body: reply.body) { isSent in
+            respond.confinement.post { respond.value(isSent) }
+        }
+    }
+}
