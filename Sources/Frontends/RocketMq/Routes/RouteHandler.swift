@@ -18,6 +18,10 @@ enum RouteHandler {
         if topic.wireName == WireTopic.template {
             guard call.frontend.node.configuration[BrokerKeys.autoCreateTopicsEnable] else { throw topic.missing }
             queueCount = Int(TopicCreator.maxAutomaticQueueCount)
+        } else if topic.wireName == Routes.name, call.view.topic(topic.storedName) == nil {
+            // `createTopic` finds its brokers through an existing route, and RocketMQ has one under the cluster's name.
+            // One queue lets a send still create a topic of this name.
+            queueCount = 1
         } else {
             try call.require(.describe, on: topic)
             queueCount = try topic.queueCount(in: call.view)
