@@ -46,7 +46,10 @@ extension RemotingFrame {
     /// The input of a request's signature: the values of the other fields, sorted by name, and then the body.
     package var signedBytes: ByteSlice {
         let unsigned = version <= RemotingFrame.lastVersionWithUnsignedField ? "_UNIQUE_KEY_QUERY" : "Signature"
-        let signed = fields.entries.filter { $0.name != "Signature" && $0.name != unsigned }
+        // In a binary header, the Java client writes each field of a signed send or pull twice, and signs it once.
+        // Lookups find the first entry, so that is the one to verify.
+        var skipped: Set = ["Signature", unsigned]
+        let signed = fields.entries.filter { skipped.insert($0.name).inserted }
         var writer = ByteWriter(capacity: signed.reduce(body.count) { $0 + $1.value.utf8.count })
         for entry in signed.sorted(by: { $0.name < $1.name }) { writer.write(utf8: entry.value) }
         writer.write(body)
