@@ -249,8 +249,10 @@ extension Session {
     func allGroups(includingRedriveGroups: Bool = false, includingQueues: Bool = false) throws -> [String] {
         var found: [ListedGroup] = try admin { $0.listGroups(states: [], types: [], completion: $1) }
         if includingQueues { found = addingQueues(to: found) }
-        return found.filter { $0.protocolType.isEmpty || ["consumer", "share", "streams"].contains($0.protocolType) }
-            .filter { includingRedriveGroups || !$0.isRedriveGroup }.map(\.id).sorted()
+        return found.filter {
+            ["", "consumer", "share", "streams", DescribedGroup.rocketMqProtocol].contains($0.protocolType)
+        }
+        .filter { includingRedriveGroups || !$0.isRedriveGroup }.map(\.id).sorted()
     }
 
     /// Calls `body` for each group and returns the exit code. With several groups, a failure is printed and processing

@@ -38,12 +38,14 @@ enum GroupExplain {
             try TextTable.printText(
                 json ? document(name, history: history).encoded + "\n" : table(history).text(withHeadings: headings))
             guard !json else { continue }
-            session.printDiagnostic(
-                """
-                group \(name) is a \(history.type) group in state \
-                \(history.state)\(history.isPaused ? ", paused" : "")
-                """)
-            var sampler = GroupLagSampler(session, coordinator: session.coordinator(of: name))
+            let coordinator = session.coordinator(of: name)
+            let group: DescribedGroup? = try? session.admin { $0.describeGroup(coordinator.value, completion: $1) }
+            let kind =
+                group?.isRocketMq == true
+                ? "has RocketMQ consumers, which rebalance without the broker"
+                : "is a \(history.type) group in state \(history.state)"
+            session.printDiagnostic("group \(name) \(kind)\(history.isPaused ? ", paused" : "")")
+            var sampler = GroupLagSampler(session, coordinator: coordinator)
             if let note = GroupListing.note(try sampler.fetchLag()) { session.printDiagnostic(note) }
         }
     }

@@ -135,7 +135,10 @@ enum GroupListing {
             .json("classic") { .bool($0.isClassic) },
             isStreams
                 ? .table("PROCESS") { dash($0.streams?.process ?? "") }
-                : .table("PROTOCOL") { group.type == "share" ? "share" : $0.isClassic ? "classic" : "consumer" },
+                : .table("PROTOCOL") {
+                    group.type == "share" || group.isRocketMq
+                        ? group.protocolType : $0.isClassic ? "classic" : "consumer"
+                },
             .both("EPOCH", key: "epoch") { $0.epoch < 0 ? .null : .int($0.epoch) },
             .json("topics") { .array($0.subscription.map(Json.string)) }, .json("pattern") { .optional($0.pattern) },
             .json("assigned") { names($0.assigned) },

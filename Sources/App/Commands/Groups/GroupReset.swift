@@ -261,19 +261,22 @@ enum GroupReset {
         let offsets = moves.map { OffsetToCommit($0.partition, offset: $0.to, metadata: $0.metadata) }
         let outcome = try Failure.wrapping { try session.resetOffsets(offsets, coordinator: coordinator) }
         if outcome == .groupHasMembers {
+            let group: DescribedGroup? = try? session.admin { $0.describeGroup(coordinator.value, completion: $1) }
+            // RocketMQ's consumers keep their offsets through a pause.
+            let alternative = group?.isRocketMq == true ? "" : ", or pause them with --fence"
             throw Failure(
                 """
                 the group has members, which would overwrite the \
-                offsets\(memberSummary(session, coordinator: coordinator)); stop them first, or pause them with \
-                --fence
+                offsets\(memberSummary(of: group, session: session, coordinator: coordinator)); stop them first\(alternative)
                 """)
         }
     }
 
     /// Lists the members with the time since their last heartbeat, because a killed consumer remains a member until its
     /// session times out.
-    private static func memberSummary(_ session: Session, coordinator: Confined<CoordinatorClient>) -> String {
-        let group: DescribedGroup? = try? session.admin { $0.describeGroup(coordinator.value, completion: $1) }
+    private static func memberSummary(
+        of group: DescribedGroup?, session: Session, coordinator: Confined<CoordinatorClient>
+    ) -> String {
         // The members may have left since the commit was rejected.
         guard let group, !group.members.isEmpty else { return "" }
         let history = (try? session.history(coordinator)) ?? GroupHistory()

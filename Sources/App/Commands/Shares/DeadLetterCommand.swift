@@ -119,7 +119,10 @@ package enum DeadLetterCommand {
 
     private static func topicName(ofGroup group: String, session: Session) throws -> String? {
         let entries: [ConfigEntry] = try session.admin { $0.describeConfigs(.group(group), completion: $1) }
-        return entries[DeadLetterTopic.nameKey].flatMap { $0.isEmpty ? nil : $0 }
+        if let name = entries[DeadLetterTopic.nameKey], !name.isEmpty { return name }
+        let rocketMqName = RocketMqTopic.deadLettersPrefix + group.replacing("%", with: ".")
+        let found: Result<TopicInfo, ClientError> = session.result { $0.topic(rocketMqName, completion: $1) }
+        return (try? found.get()).map { _ in rocketMqName }
     }
 
     private static func topic(ofGroup group: String, session: Session) throws -> DeadLetterTopic {
@@ -298,7 +301,8 @@ enum DeadLetterListing {
         table.rows = deadLetters.map { letter, original in
             [
                 "\(letter.partition.partition):\(letter.record.offset)", TimeExpression.text(letter.record.timestamp),
-                letter.source.map { "\($0.partition)" } ?? "-", letter.source.map { "\($0.offset)" } ?? "-",
+                letter.source.map { "\($0.partition)" } ?? letter.topic ?? "-",
+                letter.source.map { "\($0.offset)" } ?? "-",
                 letter.group ?? "-",
                 letter.deliveryCount ?? "-", letter.explanation ?? "-", truncated(original?.key?.string),
                 truncated(original?.value?.string),

@@ -192,7 +192,7 @@ package struct RecordFormat: Sendable {
             case .value(let encoding): try put(record.value, encoding: encoding, to: output)
             case .keySize: try output.write(decimal: Int64(record.key?.count ?? -1))
             case .valueSize: try output.write(decimal: Int64(record.value?.count ?? -1))
-            case .headers: try put(AmqpEnvelope.expanding(record.headers), to: output)
+            case .headers: try put(record.displayedHeaders, to: output)
             }
         }
     }

@@ -21,7 +21,7 @@ enum RecordVariables {
         ].map { Array("\(prefix)\($0)=\($1)".utf8) }
         if let key = record.key.flatMap({ variable("KEY", value: $0) }) { variables.append(key) }
         var remainingBytes = maxHeaderBytes
-        for header in AmqpEnvelope.expanding(record.headers) {
+        for header in record.displayedHeaders {
             guard let value = header.value, let variable = variable("HEADER_" + name(header.key), value: value),
                 variable.count <= remainingBytes
             else {

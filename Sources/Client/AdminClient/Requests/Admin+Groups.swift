@@ -181,4 +181,9 @@ extension ListedGroup {
 extension DescribedGroup {
     /// The dead-letter topic whose redrive progress this group stores. Nil for real consumer groups.
     package var redriveTopic: String? { protocolType.isEmpty && members.isEmpty ? RedriveGroup.topic(of: id) : nil }
+
+    /// The protocol type of a group while RocketMQ consumers are connected.
+    package static let rocketMqProtocol = "rocketmq"
+
+    package var isRocketMq: Bool { protocolType == DescribedGroup.rocketMqProtocol }
 }

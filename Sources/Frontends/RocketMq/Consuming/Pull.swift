@@ -6,8 +6,10 @@
 import Acl
 import Basics
 import Bytes
+import ClusterImage
 import DataPath
 import Environment
+import Groups
 import KafkaProtocol
 import Listeners
 import MetadataService
@@ -38,6 +40,7 @@ final class Pull {
     private static let maxWait = Duration.seconds(30)
     /// Keeps a client that ignores the leader's name from spinning.
     private static let forwardedEmptyDelay = Duration.milliseconds(500)
+    private static let pauseCheckInterval = Duration.milliseconds(500)
 
     private let call: RemotingCall
     private let group: GroupName
@@ -163,6 +166,10 @@ final class Pull {
     /// Returns false if the pull has to wait, or has finished.
     private func prepareRead() throws(Refusal) -> Bool {
         try authorize()
+        if isGroupPaused {
+            enter(.delayed(frontend.after(Pull.pauseCheckInterval, action: now < waitDeadline ? wake : expire)))
+            return false
+        }
         guard let partition = try topic.locate(queue: request.partition, in: call.view) else {
             if now < waitDeadline {
                 enter(.awaitingTopic(frontend.topics.watch(topic.storedName, action: wake)))
@@ -183,6 +190,12 @@ final class Pull {
         request.isSql = subscription.language == .sql
         request.filter = subscription.expression
         return true
+    }
+
+    /// See `martlet group pause`.
+    private var isGroupPaused: Bool {
+        let setting = call.view.image.configuration(.group, name: group.id)[GroupSettings.pauseKey]
+        return setting.flatMap { Int64($0) }.map { $0 < 0 || $0 > frontend.node.wallClock.milliseconds } ?? false
     }
 
     private func handle(_ result: Result<RocketMqPulled, LeaderError>) {

@@ -64,6 +64,14 @@ struct MessageRecord: Sendable {
         }
     }
 
+    /// Returns the previous count.
+    mutating func resetRetryCount() -> Int32 {
+        guard var origin = self[MessageRecord.originHeader].flatMap(MessageOrigin.init(header:)) else { return 0 }
+        let count = exchange(&origin.retryCount, with: 0)
+        self[MessageRecord.originHeader] = origin.header
+        return count
+    }
+
     /// An upper bound.
     var byteCount: Int { RecordBatchBuilder.maxSize(key: key, value: value, headers: headers) }
 
@@ -129,8 +137,13 @@ struct MessageSource: Sendable {
 
 extension Record {
     var origin: MessageOrigin {
-        header(MessageRecord.originHeader).flatMap(MessageOrigin.init(header:))
-            ?? MessageOrigin(bornTime: timestamp.milliseconds)
+        guard var origin = header(MessageRecord.originHeader).flatMap(MessageOrigin.init(header:)) else {
+            return MessageOrigin(bornTime: timestamp.milliseconds)
+        }
+        if let count = header(DeadLetters.countHeader).flatMap({ Int32($0.string) }) {
+            origin.retryCount = max(0, count)
+        }
+        return origin
     }
 
     /// Decodes a batch that a broker has built for one record.
@@ -147,5 +160,6 @@ extension ByteSlice {
     /// permissions.
     fileprivate var isReservedHeader: Bool {
         isText(MessageRecord.originHeader) || isText("amqp") || prefix(8).isText("martlet-")
+            || prefix(DeadLetters.headerPrefix.utf8.count).isText(DeadLetters.headerPrefix)
     }
 }

@@ -7,6 +7,7 @@ import Configuration
 import Listeners
 import MetadataService
 import Remoting
+import ReplicaManagement
 
 enum RouteHandler {
     private static let readAndWrite = 6

@@ -92,6 +92,9 @@ final class TopicCreator {
             topic: [:], brokerDynamic: [:], clusterDynamic: image.configuration(.broker, name: ""), node: node)
         var topic = CreateTopicsRequest.CreatableTopic(automatic: name, on: node)
         var settings = ["max.message.bytes": "\(max(maxMessageBytes, defaults[TopicKeys.maxMessageBytes]))"]
+        if name.hasPrefix(RocketMqTopic.deadLettersPrefix) {
+            settings[TopicKeys.errorsDeadletterqueueGroupEnable.name] = "true"
+        }
         topic.numPartitions = queueCount
         if topic.replicationFactor == -1 {
             topic.replicationFactor = image.applyQueueReplication(to: &settings, defaults: defaults)

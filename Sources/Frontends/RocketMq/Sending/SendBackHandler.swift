@@ -45,23 +45,15 @@ enum SendBackHandler {
 
     private static func store(_ record: MessageRecord, delay: MessageDelay?, for group: GroupName, call: RemotingCall) {
         let frontend = call.frontend
-        let target = delay == nil ? WireTopic(deadLettersOf: group) : WireTopic(retriesOf: group)
+        guard let delay else {
+            return DeadLetters.append([record], of: group, on: frontend, completion: call.then { _ in call.respond() })
+        }
+        let respond = call.then { (_: Void) in
+            frontend.counters.retryCount += 1
+            call.respond()
+        }
         frontend.topics.ensureForFailures(
-            target.storedName,
-            completion: call.then { topic in
-                guard let delay else {
-                    let respond = call.then { (_: PartitionWriters.Appended) in
-                        frontend.counters.deadLetterCount += 1
-                        call.respond()
-                    }
-                    return frontend.writers.append(
-                        [record], to: TopicIdPartition(topic.id, partition: 0), completion: respond)
-                }
-                DelayedSend(record, delay: delay, to: 0, of: topic, on: frontend).start(
-                    call.then {
-                        frontend.counters.retryCount += 1
-                        call.respond()
-                    })
-            })
+            WireTopic(retriesOf: group).storedName,
+            completion: call.then { DelayedSend(record, delay: delay, to: 0, of: $0, on: frontend).start(respond) })
     }
 }

@@ -125,6 +125,10 @@ struct SendHandler {
         }
         if isHalf {
             try TransactionHandler.prepare(records[0], for: partition, of: view, request: request, call: call)
+        } else if case .deadLetters(let group) = topic.kind {
+            DeadLetters.append(
+                records, of: group, on: frontend,
+                completion: call.then { respond($0.0, offset: $0.1.offset, count: records.count) })
         } else if let delay {
             let respond = call.then { (_: Void) in self.respond(partition, offset: .none, count: 1) }
             DelayedSend(records[0], delay: delay, to: partition.partition, of: view, on: frontend).start(respond)
@@ -165,7 +169,6 @@ struct SendHandler {
             return call.session.storeHost.offsetMessageId(of: position.rawValue)
         }
         frontend.counters.sentCount += count
-        if case .deadLetters = topic.kind { frontend.counters.deadLetterCount += count }
         call.respond(fields: [
             "msgId": ids.joined(separator: ","), "queueId": "\(partition.partition)",
             "queueOffset": "\(max(0, offset.rawValue))",

@@ -67,7 +67,7 @@ enum RecordPage {
             <h2>Value</h2>\(value.block)\(registryHint(value, userSession: request.userSession))
             <p class="actions"><a class="button quiet" href="?\(request.query.with(("file", "1")).text)">Download value</a>
             \(formatLink(isDecoded: !key.showsStoredBytes || !value.showsStoredBytes, query: request.query))</p>
-            <h2>Headers</h2>\(table("Headers", of: AmqpEnvelope.expanding(record.headers)))
+            <h2>Headers</h2>\(table("Headers", of: record.displayedHeaders))
             \(amqpProperties(record))
             \(Layout.commands(["martlet", "consume", topic.name, "-p", "\(number)", "--offset", "\(offset)", "-n", "1", "-o", "json"]))
             """
