@@ -45,7 +45,7 @@ import Testing
     }
 
     @Test func `all features are available on an up-to-date cluster, even with nodes down`() {
-        let nodes: [Int32: Int16?] = [1: 8, 2: 8, 3: 8]
+        let nodes: [Int32: Int16?] = [1: 9, 2: 9, 3: 9]
         let blocked = blockedFeatures(image(nodes, controllers: nodes, fenced: [2, 3]), voters: [1, 2, 3, 4])
         #expect(blocked == BlockedFeatures())
     }
