@@ -1,0 +1,325 @@
+"""RocketMQ clients on three nodes. The tests share a cluster, and each leaves all nodes running."""
+import concurrent.futures
+import contextlib
+import itertools
+
+import pytest
+from chaos_cluster import LoopbackCluster
+from command_line import martlet
+from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
+from failover import coordinator
+from harness import pause, resume_process, until
+from remoting_client import COMMIT, MAX_WAIT_MS, ROLLBACK, Code, Refused, Status, consumer, pull_fields, refused, send_fields
+from rocketmq_fixtures import HOUR_MS, SETTINGS, RocketMqListener, group, unique  # noqa: F401
+
+REJOIN_DELAY = "martlet.rocketmq.rejoin.delay.ms"
+
+
+class RocketMqCluster(LoopbackCluster):
+    def __init__(self, directory):
+        super().__init__(directory, has_links=False)
+        self.listeners = {node: RocketMqListener() for node in self.nodes}
+        for node in self.nodes:
+            node.settings |= SETTINGS | {
+                "martlet.rocketmq.listeners": f"tcp://{self.rocketmq_address(node)}", "martlet.threads": 2, REJOIN_DELAY: 0,
+                "martlet.rocketmq.shutdown.delay.ms": HOUR_MS, "auto.leader.rebalance.enable": "false"}
+
+    def rocketmq_address(self, node):
+        return f"127.0.0.1:{self.listeners[node].rocketmq_port}"
+
+    def connect(self, node, **options):
+        return self.listeners[node].connect(**options)
+
+    def close_clients(self):
+        for listener in self.listeners.values():
+            listener.close_clients()
+
+    def others(self, node):
+        return [other for other in self.nodes if other is not node]
+
+    def admin(self):
+        return AdminClient({"bootstrap.servers": self.servers, "log_level": 0})
+
+    def addresses(self, node, **options):
+        """Returns the addresses of the broker name `martlet` by ID, as `node` lists them."""
+        with contextlib.closing(self.connect(node, **options)) as client:
+            return client.request(Code.CLUSTER).json["brokerAddrTable"]["martlet"]["brokerAddrs"]
+
+    def recover(self):
+        for node in self.nodes:
+            if not node.running():
+                node.start()
+        self.settle()
+        for node in self.nodes:
+            until(lambda: len(self.addresses(node)) == 3, description="a node is missing from the routes")
+
+    def topic_on(self, leader):
+        """Creates a topic with one queue, and waits until all nodes know it."""
+        name, admin = unique("topic"), self.admin()
+        replicas = [node.number for node in [leader, *self.others(leader)]]
+        topic = NewTopic(name, 1, replica_assignment=[replicas], config={"min.insync.replicas": "2"})
+        admin.create_topics([topic])[name].result(120)
+        for node in self.nodes:
+            with contextlib.closing(self.connect(node)) as client:
+                until(lambda: client.queue_count(name))
+        return name
+
+    def move_leader(self, topic, leader):
+        replicas = ",".join(str(node.number) for node in [leader, *self.others(leader)])
+        martlet(self.servers, "cluster", "reassign", "--assign", f"{topic}:0={replicas}", "--execute")
+        martlet(self.servers, "cluster", "elect", "preferred", f"{topic}:0", "--yes")
+
+    def hinted_address(self, node, response):
+        return self.addresses(node)[response.fields["suggestWhichBrokerId"]]
+
+
+@pytest.fixture(scope="module")
+def shared_cluster(tmp_path_factory):
+    cluster = RocketMqCluster(tmp_path_factory.mktemp("cluster"))
+    try:
+        cluster.recover()
+        yield cluster
+    finally:
+        cluster.end()
+
+
+@pytest.fixture
+def cluster(shared_cluster):
+    yield shared_cluster
+    shared_cluster.close_clients()
+    if not all(node.running() for node in shared_cluster.nodes):
+        shared_cluster.recover()
+
+
+@contextlib.contextmanager
+def paused(nodes):
+    for node in nodes:
+        pause(node.process)
+    try:
+        yield
+    finally:
+        for node in nodes:
+            resume_process(node.process)
+
+
+def members_or_none(client, group):
+    with contextlib.suppress(Refused):
+        return client.members(group)
+
+
+def test_all_nodes_give_a_client_the_same_route_with_a_home_and_spare_names(cluster):
+    name = cluster.topic_on(cluster.node(1))
+    first, *others = [cluster.connect(node).route(name) for node in cluster.nodes]
+    assert others == [first, first]
+    addresses = {each["brokerName"]: each["brokerAddrs"] for each in first["brokerDatas"]}
+    home, = [node for node in cluster.nodes if cluster.rocketmq_address(node) == addresses["martlet"]["0"]]
+    spares = {node.number: cluster.rocketmq_address(node) for node in cluster.others(home)}
+    assert addresses == {
+        "martlet": {"0": cluster.rocketmq_address(home)} | {str(number + 1): address for number, address in spares.items()}
+    } | {f"martlet-{number}": {"0": address} for number, address in spares.items()}
+    assert {each["brokerName"]: (each["perm"], each["writeQueueNums"]) for each in first["queueDatas"]} == {
+        "martlet": (6, 1)} | {f"martlet-{number}": (2, 1) for number in spares}
+
+
+def test_clients_at_different_addresses_have_different_homes(cluster):
+    homes = {cluster.addresses(cluster.node(1), source=f"127.0.0.{number}")["0"] for number in range(1, 31)}
+    assert homes == {cluster.rocketmq_address(node) for node in cluster.nodes}
+
+
+def test_every_node_serves_a_queue_and_points_pulls_to_its_leader(cluster, group):
+    leader = cluster.node(2)
+    name = cluster.topic_on(leader)
+    clients = {node: cluster.connect(node) for node in cluster.nodes}
+    sent = [client.send(name, b"via %d" % node.number, {"KEYS": "k", "node": node.number}) for node, client in clients.items()]
+    for node, client in clients.items():
+        response = client.pull(name, sql="node > 1")
+        assert response.bodies == [b"via 2", b"via 3"]
+        assert cluster.hinted_address(node, response) == cluster.rocketmq_address(leader)
+        assert client.offset(Code.MAX_OFFSET, name) == 3
+        assert client.request(Code.VIEW_MESSAGE, {"offset": sent[0].position, "topic": name}).bodies == [b"via 1"]
+        # Clients send a query to all nodes and join the results.
+        assert len(client.request(Code.QUERY_BY_KEY, {"topic": name, "key": "k"}).messages) == (3 if node is leader else 0)
+        client.commit(group, name, node.number)
+        assert [other.committed(group, name) for other in clients.values()] == [node.number] * 3
+
+
+def test_only_the_leader_parks_a_pull_and_releases_it_when_the_leader_moves(cluster):
+    old, new = cluster.node(1), cluster.node(3)
+    name, other = cluster.topic_on(old), cluster.topic_on(old)
+    client = cluster.connect(old)
+    # This pull times out first, so it shows that the others did not.
+    idle = client.start_pull(other, wait_ms=MAX_WAIT_MS - 1000)
+    parked = client.start_pull(name)
+    forwarded = cluster.connect(new).pull(name, wait_ms=MAX_WAIT_MS)
+    assert (forwarded.code, cluster.hinted_address(new, forwarded)) == (Status.NOTHING_NEW, cluster.rocketmq_address(old))
+    assert client.is_pending(parked)
+    cluster.move_leader(name, new)
+    released = client.response(parked)
+    assert (released.code, cluster.hinted_address(old, released)) == (Status.NOTHING_NEW, cluster.rocketmq_address(new))
+    assert client.is_pending(idle)
+
+
+def test_pipelined_sends_stay_in_order_while_the_leader_moves(cluster):
+    name = cluster.topic_on(cluster.node(1))
+    client, numbers, acknowledged = cluster.connect(cluster.node(2)), itertools.count(), []
+
+    def send_window():
+        window = itertools.islice(numbers, 10)
+        opaques = {number: client.start(Code.SEND_V2, send_fields(name), b"%d" % number) for number in window}
+        for number, opaque in opaques.items():
+            response = client.response(opaque)
+            assert response.code in (Status.SUCCESS, Status.UNAVAILABLE), response
+            if response.code == Status.SUCCESS:
+                acknowledged.append((response.number("queueOffset"), number))
+        return response.code == Status.SUCCESS
+
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        # The sends are forwarded, then local, and then forwarded to another node.
+        for leader in (cluster.node(2), cluster.node(3)):
+            move = pool.submit(cluster.move_leader, name, leader)
+            while not move.done():
+                send_window()
+            move.result()
+            until(lambda: send_window() and cluster.leader(name) is leader)
+    stored = [int(message.body) for message in cluster.connect(cluster.node(3)).receive(name, acknowledged[-1][0] + 1)]
+    assert stored == sorted(set(stored))
+    assert [(offset, stored[offset]) for offset, _ in acknowledged] == acknowledged
+
+
+def test_created_topics_are_replicated_and_those_with_the_only_copy_are_synced(cluster, group):
+    client, name = cluster.connect(cluster.node(1)), unique("new")
+    client.send(name)
+    for level in (18, -1):
+        client.send_back(group, client.receive(name, 1)[0], level=level)
+    client.lock(group, name, [0])
+    admin = cluster.admin()
+    for stored in (name, f"rocketmq.retry.{group}", f"rocketmq.dlq.{group}", "__rocketmq_state"):
+        partitions = until(lambda: admin.list_topics(timeout=120).topics.get(stored)).partitions.values()
+        assert {len(partition.replicas) for partition in partitions} == {3}, stored
+        resource = ConfigResource("topic", stored)
+        settings = {key: entry.value for key, entry in admin.describe_configs([resource])[resource].result(120).items()}
+        assert settings["min.insync.replicas"] == "2", stored
+        assert stored == name or settings["durability"] != "page-cache", stored
+
+
+def test_a_lock_has_one_owner_whichever_nodes_are_asked(cluster, group):
+    name = cluster.topic_on(cluster.node(1))
+    clients = [cluster.connect(node) for node in cluster.nodes]
+    with concurrent.futures.ThreadPoolExecutor(3) as pool:
+        granted = list(pool.map(lambda client: client.lock(group, name, [0]), clients))
+    assert sorted(granted) == [[], [], [0]]
+    owner = clients.pop(granted.index([0]))
+    owner.unlock(group, name, [0])
+    assert [client.lock(group, name, [0]) for client in clients] == [[0], []]
+
+
+def test_an_offset_beyond_the_high_watermark_is_not_corrected(cluster):
+    leader = cluster.node(1)
+    name = cluster.topic_on(leader)
+    client = cluster.connect(leader)
+    client.send(name, b"committed")
+    with paused(cluster.others(leader)):
+        send = client.start(Code.SEND_V2, send_fields(name), b"unreplicated")
+        until(lambda: client.call(Code.PULL, pull_fields(name, 2)).code == Status.NOTHING_NEW)
+        assert client.call(Code.PULL, pull_fields(name, 1)).bodies == []
+    assert client.response(send).code in (Status.SUCCESS, Status.UNAVAILABLE)
+
+
+def test_an_unanswered_offset_query_keeps_its_client_from_jumping_to_the_end(cluster, group):
+    def is_guarded(client, code):
+        return "has just failed" in client.call(code, {"topic": name, "queueId": 0, "timestamp": 0}).remark
+
+    cluster.connect(cluster.node(1)).commit(group, cluster.topic_on(cluster.node(1)), 0)
+    node = cluster.others(coordinator(cluster, group))[0]
+    name = cluster.topic_on(node)
+    client, neighbor, stranger = cluster.connect(node), cluster.connect(node), cluster.connect(node, source="127.0.0.2")
+    client.send_batch(name, [b"m"] * 3)
+    client.commit(group, name, 1)
+    with paused(cluster.others(node)):
+        query = client.start(Code.QUERY_OFFSET, {"consumerGroup": group, "topic": name, "queueId": 0})
+        until(lambda: is_guarded(neighbor, Code.MAX_OFFSET))
+        assert is_guarded(client, Code.OFFSET_BY_TIME)
+        assert not is_guarded(client, Code.MIN_OFFSET) and not is_guarded(stranger, Code.MAX_OFFSET)
+        assert client.is_pending(query)
+    assert client.committed(group, name) == 1
+
+
+def test_a_stopping_node_leaves_the_routes_and_serves_its_clients_until_they_go(cluster, group):
+    node, other = cluster.node(3), cluster.node(1)
+    name = cluster.topic_on(node)
+    client = cluster.connect(node).heartbeat(consumer(group))
+    client.send(name, b"before")
+    node.process.terminate()
+    for asked in (other, node):
+        until(lambda: cluster.rocketmq_address(node) not in cluster.addresses(asked).values())
+    until(lambda: b"serving RocketMQ clients until" in node.log.read_bytes()[node.log_start:])
+    client.send(name, b"after")
+    client.commit(group, name, 2)
+    assert set(client.pull(name).bodies) == {b"before", b"after"}
+    assert node.running()
+    client.close()
+    assert node.process.wait(timeout=120) == 0
+    assert cluster.connect(other).committed(group, name) == 2
+
+
+def test_a_node_that_has_rejoined_leaves_member_lists_to_the_others_for_a_while(cluster, group):
+    node, senior = cluster.node(2), cluster.node(1)
+    member = cluster.connect(senior).heartbeat(consumer(group))
+    member.lock(group, f"%RETRY%{group}", [0])
+
+    def rejoin(delay_ms):
+        cluster.listeners[node].close_clients()
+        node.process.terminate()
+        assert node.process.wait(timeout=120) == 0
+        node.settings[REJOIN_DELAY] = delay_ms
+        cluster.recover()
+        return cluster.connect(node).heartbeat(consumer(group))
+
+    client = rejoin(HOUR_MS)
+    client.notification(Code.MEMBERS_CHANGED)
+    with refused(Status.ERROR, "may not have heard from all members"):
+        client.members(group)
+    assert client.notification(Code.MEMBERS_CHANGED).fields == {"consumerGroup": group}
+    assert until(lambda: members_or_none(member, group)) == [member.id]
+
+    client = rejoin(100)
+    assert until(lambda: members_or_none(client, group)) == [client.id]
+
+
+def test_pending_work_survives_a_crash_of_all_nodes(cluster, group):
+    name = cluster.topic_on(cluster.node(1))
+    owner = cluster.connect(cluster.node(2))
+    owner.send(name, b"failed")
+    owner.commit(group, name, 1)
+    assert owner.lock(group, name, [0]) == [0]
+    halves = {body: owner.prepare(name, group, body) for body in (b"rolled back", b"committed", b"asked")}
+    owner.decide(group, halves[b"rolled back"], ROLLBACK)
+    owner.send_back(group, owner.receive(name, 1)[0], level=2)
+    owner.send(name, b"timer", {"TIMER_DELAY_SEC": 3})
+    for node in cluster.nodes:
+        node.process.kill()
+    for node in cluster.nodes:
+        node.kill()
+    cluster.recover()
+
+    # Like RocketMQ's clients, the producer sends heartbeats to every node.
+    clients = [cluster.connect(node) for node in cluster.nodes]
+    client = clients[0]
+    assert client.lock(group, name, [0]) == []
+    client.id = owner.id
+    assert client.lock(group, name, [0]) == [0]
+    assert client.committed(group, name) == 1
+    for body in (b"rolled back", b"committed"):
+        client.decide(group, halves[body], COMMIT)
+    until(lambda: b"committed" in client.pull(name).bodies)
+
+    def checks():
+        for each in clients:
+            each.heartbeat(producers=[group])
+        return {check.number("commitLogOffset"): check.bodies for each in clients for check in each.notifications}
+    assert until(checks) == {halves[b"asked"]: [b"asked"]}
+    client.decide(group, halves[b"asked"], COMMIT)
+    until(lambda: set(client.pull(name).bodies) >= {b"asked", b"timer"})
+    assert set(client.pull(name).bodies) == {b"failed", b"committed", b"asked", b"timer"}
+    retried = client.receive(f"%RETRY%{group}", 1, group=group)[0]
+    assert (retried.body, retried.retries) == (b"failed", 1)

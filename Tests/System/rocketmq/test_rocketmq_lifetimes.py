@@ -1,0 +1,106 @@
+"""The RocketMQ listener's fixed timeouts and its largest limits. Those that take minutes run only in `make check`."""
+import subprocess
+
+import pytest
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import NewTopic
+from harness import FULL, SUPPORT, until
+from remoting_client import ROLLBACK, Closed, Code, Status, consumer, refused, send_fields
+from rocketmq_fixtures import make_rocketmq  # noqa: F401
+
+only_full = pytest.mark.skipif(not FULL, reason="runs in `make check`")
+
+
+def test_after_a_month_offsets_remain_and_a_half_message_without_a_producer_is_abandoned(make_rocketmq, tmp_path):
+    library = tmp_path / "shifted_clock.so"
+    subprocess.run(["gcc", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library, SUPPORT / "shifted_clock.c"], check=True)
+    broker = make_rocketmq(
+        "offsets.retention.check.interval.ms=50", "martlet.rocketmq.transaction.max.checks=2",
+        environment={"LD_PRELOAD": str(library), "CLOCK_SHIFT": str(-30 * 24 * 3600)})
+    client = broker.connect()
+    client.prepare("orders", "gone", b"orphan")
+    client.commit("rocketmq", "orders", 5)
+    with broker.consumer("kafka") as kafka:
+        kafka.commit(offsets=[TopicPartition("orders", 0, 5)], asynchronous=False)
+    broker.stop()
+    broker.environment["CLOCK_SHIFT"] = "0"
+    client = broker.start().connect()
+    until(lambda: client.committed("kafka", "orders", setZeroIfNotFound="false") is None)
+    assert client.committed("rocketmq", "orders") == 5
+    assert client.receive("TRANS_CHECK_MAX_TIME_TOPIC", 1)[0].body == b"orphan"
+
+
+def test_an_offset_query_without_a_coordinator_never_gets_a_response(make_rocketmq):
+    # One broker cannot create this offsets topic.
+    client = make_rocketmq("offsets.topic.replication.factor=3").connect()
+    queue = {"topic": client.create_topic("orders"), "queueId": 0}
+    query = client.start(Code.QUERY_OFFSET, queue | {"consumerGroup": "first"})
+    # The broker retries a commit for as long as a query, so it has given up both by the time of this response.
+    assert client.call(Code.COMMIT_OFFSET, queue | {"consumerGroup": "second", "commitOffset": 1}).code == Status.UNAVAILABLE
+    assert client.is_pending(query)
+
+
+@only_full
+def test_locks_members_and_connections_expire_unless_they_are_renewed(make_rocketmq):
+    broker = make_rocketmq()
+    active, silent, name_server_only = (broker.connect().heartbeat(consumer("billing")) for _ in range(3))
+    active.create_topic("orders", 2)
+    assert (active.lock("billing", "orders", [0]), silent.lock("billing", "orders", [1])) == ([0], [1])
+
+    def renew():
+        name_server_only.route("orders")
+        return active.heartbeat(consumer("billing")).lock("billing", "orders", [0, 1])
+    assert renew() == [0]
+    until(lambda: name_server_only.lock("billing", "orders", [0]) == [] and renew() == [0, 1], 300)
+    until(lambda: renew() and active.members("billing") == [active.id], 300)
+    assert name_server_only.lock("billing", "orders", [0, 1]) == []
+    with pytest.raises(Closed):
+        while True:
+            silent.read_frame()
+
+
+@only_full
+def test_a_coordinator_holds_at_most_100000_locks_and_half_messages(make_rocketmq):
+    broker = make_rocketmq("martlet.rocketmq.state.topic.num.partitions=1", "martlet.rocketmq.transaction.check.delay.ms=3600000")
+    client = broker.connect()
+    client.create_topic("orders", 100)
+    position = client.prepare("orders", "payers")
+    half = send_fields("orders", {"TRAN_MSG": "true"})
+    while missing := 100_000 - int(broker.metric("half_messages")):
+        for opaque in [client.start(Code.SEND_V2, half) for _ in range(min(missing, 1000))]:
+            client.response(opaque)
+    assert "100000 undecided" in client.call(Code.SEND_V2, half).remark
+    client.decide("payers", position, ROLLBACK)
+    client.prepare("orders", "payers")
+
+    def is_full():
+        # The first locks can expire meanwhile.
+        for number in range(1000):
+            client.call(Code.LOCK, body=client.lock_body(f"group{number}", "orders", range(100)))
+        response = client.call(Code.LOCK, body=client.lock_body("another", "orders", [0]))
+        return response.code == Status.UNAVAILABLE and "100000 queue locks" in response.remark
+    until(is_full, 300)
+
+
+@only_full
+def test_a_new_group_does_not_start_at_zero_in_a_queue_with_a_million_messages(make_rocketmq):
+    broker = make_rocketmq()
+    client = broker.connect()
+    client.create_topic("orders")
+    settings = {"linger.ms": 100, "queue.buffering.max.messages": 1_000_000, "enable.idempotence": True}
+    broker.produce("orders", *[{"value": b""}] * 999_999, **settings)
+    assert client.committed("billing", "orders") == 0
+    client.send("orders")
+    assert client.committed("billing", "orders") is None
+
+
+@only_full
+def test_a_topic_has_at_most_1024_queues(make_rocketmq):
+    broker = make_rocketmq()
+    client = broker.connect()
+    broker.admin.create_topics([NewTopic("wide", 1025, 1)], request_timeout=120)["wide"].result(120)
+    client.create_topic("orders", 1024)
+    position = client.send("orders", b"last", queue=1023).position
+    assert client.request(Code.VIEW_MESSAGE, {"topic": "orders", "offset": position}).bodies == [b"last"]
+    with refused(Status.NO_TOPIC, "more than the 1024 partitions"):
+        client.route("wide")
