@@ -25,6 +25,7 @@ package final class RocketMqServer: Sendable {
     let authenticator: Authenticator
     let clients = ClientDirectory()
     let offsetGuard = OffsetGuard()
+    let pendingUnlocks = PendingUnlocks()
     let loops: PerLoop<LoopRocketMq>
     let coordinators: PerLoop<CoordinatorDriver<RocketMqCoordinator>>
 

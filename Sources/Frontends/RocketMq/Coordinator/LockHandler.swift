@@ -2,11 +2,14 @@
 
 import Basics
 import Bytes
+import Environment
 import KafkaProtocol
 import Peers
 import Remoting
 
 enum LockHandler {
+    private typealias Completion = (Result<RocketMqLocked, Refusal>) -> Void
+
     static func handle(_ call: RemotingCall) throws(Refusal) {
         let body = try LockRequest(call.request.body)
         let group = try GroupName(body.group)
@@ -32,13 +35,42 @@ enum LockHandler {
             let granted = reply.indices.map(Int.init).filter(queues.indices.contains).map { queues[$0].0.json }
             call.respond(body: Json.object([("lockOKMQSet", .array(granted))]).bytes)
         }
-        guard request.isRelease else {
-            return call.frontend.leaders.send(request, until: call.retryDeadline, completion: respond)
+        if request.isRelease {
+            unlock(request, of: group, for: call, completion: respond)
+        } else {
+            lock(request, for: call, completion: respond)
         }
-        // The next owner must find this one's offsets. The release is sent only once, because a late one could end the
-        // client's next lock.
+    }
+
+    private static func lock(_ request: RocketMqLock, for call: RemotingCall, completion: @escaping Completion) {
+        let frontend = call.frontend
+        guard frontend.server.pendingUnlocks.overlaps(request) else {
+            return frontend.leaders.send(request, until: call.retryDeadline, completion: completion)
+        }
+        guard frontend.loop.now < call.retryDeadline else {
+            return completion(
+                .failure(Refusal(.unavailable, reason: "the client's unlock request is still in progress")))
+        }
+        frontend.after(LeaderClient.retryDelay) { lock(request, for: call, completion: completion) }
+    }
+
+    /// A late unlock could end the client's next lock, while a lost one only makes the next owner wait for the lease. It
+    /// is therefore sent only once, and not by a node that may be fenced, whose clients may have a new home.
+    private static func unlock(
+        _ request: RocketMqLock, of group: GroupName, for call: RemotingCall, completion: @escaping Completion
+    ) {
+        let frontend = call.frontend
+        let fenced = Refusal(.unavailable, reason: "this broker may be fenced; the locks will expire instead")
+        guard frontend.hasSession else { return completion(.failure(fenced)) }
+        frontend.server.pendingUnlocks.add(request)
+        let finish: Completion = { result in
+            frontend.server.pendingUnlocks.remove(request)
+            completion(result)
+        }
+        // The next owner must find this one's offsets.
         call.session.commits.whenSettled(group) { _ in
-            call.frontend.leaders.attempt(request) { respond($0.mapError(\.refusal)) }
+            guard frontend.hasSession else { return finish(.failure(fenced)) }
+            frontend.leaders.attempt(request) { finish($0.mapError(\.refusal)) }
         }
     }
 }
