@@ -7,6 +7,7 @@
 
 import Basics
 import Bytes
+import ClusterImage
 import CoordinatorRuntime
 import DataPath
 import Environment
@@ -33,6 +34,14 @@ final class LeaderClient {
 
     private var context: LoopContext { frontend.context }
 
+    /// No broker takes over this one's partitions then, so retries would only hold up the shutdown.
+    private var isLastBrokerStopping: Bool {
+        context.node.isStopping
+            && context.view.image.brokers.values.allSatisfy {
+                $0.id == context.node.nodeId || $0.isFenced || $0.isShuttingDown
+            }
+    }
+
     /// Repeats the request, where that is safe, until `deadline`. May call back synchronously.
     func send<Request: LeaderRequest>(
         _ request: Request, until deadline: Instant, completion: @escaping (Result<Request.Reply, Refusal>) -> Void
@@ -44,7 +53,7 @@ final class LeaderClient {
                 case .failure(.unknownOutcome): Request.isRepeatable
                 case .failure(.refused), .success: false
                 }
-            guard canRetry, context.loop.now + LeaderClient.retryDelay < deadline else {
+            guard canRetry, context.loop.now + LeaderClient.retryDelay < deadline, !isLastBrokerStopping else {
                 return completion(result.mapError(\.refusal))
             }
             frontend.after(LeaderClient.retryDelay) { self.send(request, until: deadline, completion: completion) }
