@@ -316,7 +316,24 @@ def test_a_commit_cannot_acknowledge_a_message_that_went_to_another_consumer(tmp
         with pytest.raises(ChannelClosedByBroker, match="nothing was stored.* has returned to"):
             worker.tx_commit()
         rival.basic_nack(0, multiple=True)
-        assert until(lambda: drain(rival, "jobs")) == ["x"]
+
+        # This worker gets the message twice, and must not store two results.
+        declare(rival, "results")
+        worker = pika.BlockingConnection(address(home)).channel()
+        worker.tx_select()
+        until(lambda: worker.basic_get("jobs")[0])
+        home.process.send_signal(signal.SIGSTOP)
+        try:
+            until(lambda: rival.basic_get("jobs")[0], 60)
+        finally:
+            home.process.send_signal(signal.SIGCONT)
+        cluster.settle()
+        rival.basic_nack(0, multiple=True)
+        worker.basic_ack(until(lambda: worker.basic_get("jobs")[0]).delivery_tag, multiple=True)
+        publish(worker, "results", "first", "second")
+        with pytest.raises(ChannelClosedByBroker, match="nothing was stored.* has returned to"):
+            worker.tx_commit()
+        assert until(lambda: drain(rival, "jobs")) == ["x"] and drain(rival, "results") == []
     finally:
         cluster.end()
 

@@ -198,6 +198,7 @@ package final class Commit {
             switch reply {
             case .responded(let response) where response.rejection == .unknownOutcome:
                 abandonInDoubt("another consumer may have acknowledged its messages in \(source.queue.title)")
+            case .responded(let response) where response.rejection == .busy: handle(.busy(source.queue))
             case .responded(let response) where response.rejection != nil: handle(.lostInput(of: source.queue))
             case .timedOut: abandonInDoubt("the leader of \(source.queue.title) is unavailable")
             case .responded, .queueDeleted:

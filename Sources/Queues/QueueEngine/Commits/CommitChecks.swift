@@ -28,6 +28,9 @@ struct CommitChecks {
             return completion(
                 .transient(reason: "\(queue.title) has no leader, or fewer in-sync replicas than min.insync.replicas"))
         }
+        if let queue = plan.sources.lazy.map(\.queue).first(where: hasNoLeader) {
+            return completion(.transient(reason: "\(queue.title) has no leader"))
+        }
         // A single message with a single queue is stored or rejected as a whole.
         let isIndivisible = plan.copyCount == 1 && plan.scheduled.isEmpty && plan.sources.isEmpty
         guard !isIndivisible, engine.node.blockedFeatures[.commitChecks] == nil else { return completion(nil) }
@@ -56,6 +59,10 @@ struct CommitChecks {
             total.demand.recordBytes = targets.reduce(0) { $0 + $1.demand.recordBytes }
             return total
         }
+    }
+
+    private func hasNoLeader(_ queue: QueueDefinition) -> Bool {
+        engine.context.view.image.topics[queue.id]?.partitions[0]?.leader == NodeId.none
     }
 
     private func isUnavailable(_ queue: QueueDefinition) -> Bool {

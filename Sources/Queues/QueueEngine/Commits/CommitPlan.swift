@@ -33,7 +33,7 @@ struct CommitPlan {
 
     enum Method {
         case oneBatch(Target)
-        /// The commit only settles messages of one queue, which stores that in one write.
+        /// The commit only acknowledges messages of one queue, which stores that in one write.
         case oneStateWrite(Source)
         case transaction
         /// Publishes the messages, and then settles the inputs. This is atomic for one scheduled message, and enough for
@@ -101,12 +101,11 @@ struct CommitPlan {
             return target.demand.count == 1 || isIndivisible ? .oneBatch(target) : .transaction
         }
         if let source = sourcesById.values.first {
-            // Each rejected message leaves when its own dead letter is stored.
+            // A dead letter must not be written before the decision is stored.
             let isUniform =
                 source.rejected.isEmpty
                 && source.acknowledged.allSatisfy { $0.consumer == source.acknowledged[0].consumer }
-            let fitsOneCall = isUniform && inputCount < QueueHandle.maxDispositionBatch
-            return inputCount == 1 || fitsOneCall ? .oneStateWrite(source) : .transaction
+            return isUniform && inputCount < QueueHandle.maxDispositionBatch ? .oneStateWrite(source) : .transaction
         }
         return scheduled.isEmpty || copyCount == 1 ? .stepwise : .transaction
     }
@@ -135,6 +134,10 @@ enum CommitRefusal: Comparable, Sendable {
 
     static func lostInput(of queue: QueueDefinition) -> CommitRefusal {
         .lostInput(reason: "an acknowledged message has returned to \(queue.title)")
+    }
+
+    static func busy(_ queue: QueueDefinition) -> CommitRefusal {
+        .transient(reason: "\(queue.title) is waiting for other commits")
     }
 
     static func timedOut(waitingFor queue: QueueDefinition) -> CommitRefusal {

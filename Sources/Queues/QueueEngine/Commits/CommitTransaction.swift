@@ -88,7 +88,7 @@ final class CommitTransaction {
             case .responded(let response):
                 switch response.rejection {
                 case nil: completion(nil)
-                case .busy: completion(.transient(reason: "\(queue.title) is waiting for other commits"))
+                case .busy: completion(.busy(queue))
                 case .full:
                     completion(.final(reason: "too many scattered messages of \(queue.title) are acknowledged at once"))
                 default: completion(.lostInput(of: queue))

@@ -220,23 +220,25 @@ package final class QueueHandle {
 
     // MARK: Commits
 
-    /// Settles fewer than `maxDispositionBatch` messages of one consumer in one state write. They stay unacked here until
+    /// Acknowledges fewer than `maxDispositionBatch` messages of one consumer in one state write. They stay unacked here until
     /// the leader has responded, so a later leader checks them again instead of replaying their dispositions.
     func commit(_ source: CommitPlan.Source, completion: @escaping (Reply) -> Void) {
-        guard !isTruncated(source) else { return completion(.responded(QueueResponse(rejection: .notHeld))) }
-        let receipts = source.acknowledged + source.rejected
+        guard !isStale(source) else { return completion(.responded(QueueResponse(rejection: .notHeld))) }
         var ids = IdList()
-        for receipt in receipts { ids.append(receipt.ids) }
-        let commit = SingleWriteCommit(ids, consumer: receipts[0].consumer, isRejection: !source.rejected.isEmpty)
+        for receipt in source.acknowledged { ids.append(receipt.ids) }
+        let commit = SingleWriteCommit(ids, consumer: source.acknowledged[0].consumer)
         sendRequest(.commit(commit), within: QueueHandle.timeout * 2, completion: completion)
     }
 
-    private func isTruncated(_ source: CommitPlan.Source) -> Bool {
-        (source.acknowledged + source.rejected).contains { validEnd(of: $0) < $0.ids.upperBound }
+    /// Whether a message was truncated, or appears twice because it has returned to the queue in between.
+    private func isStale(_ source: CommitPlan.Source) -> Bool {
+        let receipts = (source.acknowledged + source.rejected).sorted { $0.ids.lowerBound < $1.ids.lowerBound }
+        return receipts.contains { validEnd(of: $0) < $0.ids.upperBound }
+            || zip(receipts, receipts.dropFirst()).contains { $0.ids.overlaps($1.ids) }
     }
 
     func prepare(_ source: CommitPlan.Source, in commit: CommitId, completion: @escaping (Reply) -> Void) {
-        guard !isTruncated(source) else { return completion(.responded(QueueResponse(rejection: .notHeld))) }
+        guard !isStale(source) else { return completion(.responded(QueueResponse(rejection: .notHeld))) }
         let prepared = PreparedCommit(
             commit, acknowledged: source.acknowledged.map(\.ids), rejected: source.rejected.map(\.ids))
         sendRequest(.prepare(prepared), completion: completion)

@@ -146,8 +146,7 @@ package struct PeerMessageReader {
         case 13:
             try .commit(
                 SingleWriteCommit(
-                    IdList(list { try $0.id() }), consumer: consumer(), isRejection: number() == 1,
-                    isRetry: number() == 1))
+                    IdList(list { try $0.id() }), consumer: consumer(), isRetry: number() == 1))
         default: throw MalformedPeerMessage()
         }
     }
@@ -355,7 +354,7 @@ extension ByteWriter {
         case .commit(let commit):
             put(counts: 13, commit.ids.count)
             for id in commit.ids.ids { put(id) }
-            put(commit.consumer ?? 0, commit.isRejection ? 1 : 0, commit.isRetry ? 1 : 0)
+            put(commit.consumer ?? 0, commit.isRetry ? 1 : 0)
         }
     }
 

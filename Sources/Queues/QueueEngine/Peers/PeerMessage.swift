@@ -127,23 +127,22 @@ package enum QueueRequest: Sendable {
     /// Completes when consumers can see the commit's messages, or after a few seconds.
     case awaitVisible(CommitId)
     /// Completes when the dispositions are stored. Rejected with `.notHeld` if the consumer has lost one of the messages,
-    /// and with `.unknownOutcome` if either an earlier attempt or another consumer may have settled them.
+    /// with `.busy` if another commit has prepared one, and with `.unknownOutcome` if either an earlier attempt or
+    /// another consumer may have settled them.
     case commit(SingleWriteCommit)
 }
 
-/// A commit that only acknowledges messages of one consumer, or rejects one message.
+/// A commit that only acknowledges messages of one consumer.
 package struct SingleWriteCommit: Sendable {
     package let ids: IdList
     /// Nil for the messages of gets.
     package let consumer: Int64?
-    package let isRejection: Bool
     /// The request was also sent in an earlier attachment, and may have taken effect.
     package var isRetry: Bool
 
-    package init(_ ids: IdList, consumer: Int64?, isRejection: Bool, isRetry: Bool = false) {
+    package init(_ ids: IdList, consumer: Int64?, isRetry: Bool = false) {
         self.ids = ids
         self.consumer = consumer
-        self.isRejection = isRejection
         self.isRetry = isRetry
     }
 }

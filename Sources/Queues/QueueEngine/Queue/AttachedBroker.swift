@@ -28,8 +28,6 @@ package final class AttachedBroker {
     var rejections: [Int64: Int] = [:]
     /// Flush requests, each waiting until `count` dispositions are stored.
     var flushRequests: [(count: Int, number: Int64)] = []
-    /// Commit requests, each waiting until its message has left `rejections`.
-    var rejectingCommits: [(id: Int64, number: Int64)] = []
 
     package init(_ node: NodeId, attachmentEpoch: Int64, supportsDisplacement: Bool, resetCount: Int = 0) {
         self.node = node

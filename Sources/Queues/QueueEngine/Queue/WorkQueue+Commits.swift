@@ -39,6 +39,10 @@ extension WorkQueue {
         fileprivate var isLoaded = false
 
         var waitingSince: Instant? { undecided.first?.since }
+
+        func hasLock(in ids: Range<Int64>) -> Bool {
+            locked.element(from: ids.lowerBound)?.first ?? .max < ids.upperBound
+        }
     }
 
     /// Takes over the prepared commits of earlier leaders. Call before any change is applied to the open store.
@@ -70,7 +74,7 @@ extension WorkQueue {
         guard store.canStore([commit]) else { return .full }
         for ids in commit.offsets {
             guard isUnacked(ids, by: node) else { return .notHeld }
-            guard commits.locked.element(from: ids.lowerBound)?.first ?? .max >= ids.upperBound else { return .busy }
+            guard !commits.hasLock(in: ids) else { return .busy }
         }
         return store.canStore(store.preparedCommits + [commit]) ? nil : .busy
     }

@@ -26,7 +26,6 @@ extension WorkQueue {
 
     /// Stores all changes so far. A reject is not covered until its dead letter is stored.
     func flush() {
-        finishRejectingCommits()
         let covered = attachedBrokers.all.map { ($0, $0.rejections.values.min() ?? $0.dispositionCount) }
         let flush = Flush(covered: covered, replies: exchange(&flushes.replies, with: []))
         flushes.unstoredCount = 0

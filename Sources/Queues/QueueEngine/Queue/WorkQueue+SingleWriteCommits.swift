@@ -1,5 +1,5 @@
-// A commit that only settles messages of this queue needs no transaction. The leader checks that the consumer still has
-// all of them, settles them in the same step, and responds after the next state write.
+// A commit that only acknowledges messages of this queue needs no transaction. The leader checks that the consumer
+// still has all of them, settles them in the same step, and responds after the next state write.
 //
 // The stored state does not say who settled a message. If a response is lost, the repeated request finds its messages
 // finished, either by its first attempt or by another consumer, and the leader cannot always tell which.
@@ -26,28 +26,23 @@ extension WorkQueue {
 
     func apply(_ commit: SingleWriteCommit, reply: Reply) {
         let broker = reply.broker
-        if commit.ids.ranges.allSatisfy({ isUnacked($0, by: broker.node, consumer: commit.consumer) }) {
+        var reply = reply
+        let isHeld = commit.ids.ranges.allSatisfy { isUnacked($0, by: broker.node, consumer: commit.consumer) }
+        if !isHeld {
+            reply.response.rejection = rejection(ofUnheld: commit, reply: reply)
+        } else if commit.ids.ranges.contains(where: commits.hasLock) {
+            reply.response.rejection = .busy
+        }
+        guard reply.response.rejection == nil else { return send(reply) }
+        if isHeld {
             recentSingleWrites.insert(reply)
             for ids in commit.ids.ranges { unacked.remove(ids) }
-            if commit.isRejection {
-                discard(Array(commit.ids.ids), reason: .rejected)
-            } else {
-                finishAcknowledged(commit.ids)
-            }
-        } else if let rejection = rejection(ofUnheld: commit, reply: reply) {
-            var reply = reply
-            reply.response.rejection = rejection
-            return send(reply)
+            finishAcknowledged(commit.ids)
         }
         broker.countUnacked(-commit.ids.count, by: commit.consumer)
         if let consumer = commit.consumer { consumers.markChanged(consumer, of: broker) }
-        if commit.isRejection, let id = commit.ids.ranges.first?.lowerBound, store.state(of: id) == .acquired {
-            broker.rejections[id] = broker.dispositionCount
-            broker.rejectingCommits.append((id, reply.number))
-        } else {
-            flushes.replies.append(reply)
-            flush()
-        }
+        flushes.replies.append(reply)
+        flush()
     }
 
     private func isUnacked(_ ids: Range<Int64>, by node: NodeId, consumer: Int64?) -> Bool {
@@ -68,18 +63,5 @@ extension WorkQueue {
         // After an ordinary leader change, the previous leader's response was lost. Failing these commits would
         // disconnect busy consumers at every rolling restart.
         return reply.broker.hasAttachedBeforeDelivery ? nil : .unknownOutcome
-    }
-
-    /// Lets the next state write complete the commits whose dead letters are stored.
-    func finishRejectingCommits() {
-        for broker in attachedBrokers.all where !broker.rejectingCommits.isEmpty {
-            for commit in exchange(&broker.rejectingCommits, with: []) {
-                if broker.rejections[commit.id] == nil {
-                    flushes.replies.append(Reply(broker: broker, number: commit.number))
-                } else {
-                    broker.rejectingCommits.append(commit)
-                }
-            }
-        }
     }
 }

@@ -1,13 +1,15 @@
-// Tests commits that only settle messages of one queue.
+// Tests commits that only acknowledge messages of one queue.
 
 import Basics
 import QueueEngine
+import ShareGroups
 import Testing
+import Transactions
 
 extension QueueHarness {
     /// Acknowledges message 0.
     fileprivate func commit(number: Int64 = 1, on node: Int32 = 1, isRetry: Bool = false) -> [String] {
-        let commit = SingleWriteCommit(IdList([0]), consumer: Int64(node), isRejection: false, isRetry: isRetry)
+        let commit = SingleWriteCommit(IdList([0]), consumer: Int64(node), isRetry: isRetry)
         return call(.request(number: number, .commit(commit)), from: node)
     }
 
@@ -39,6 +41,14 @@ extension QueueHarness {
         }
         _ = queue.commit(on: 2) + queue.finishWrites() + queue.commit(isRetry: true)
         #expect(queue.lastResponse?.rejection == .unknownOutcome)
+    }
+
+    @Test func `a message that another commit has prepared is not acknowledged`() throws {
+        let queue = try QueueHarness.delivered()
+        let prepared = PreparedCommit(CommitId(producerId: 7, epoch: 0), acknowledged: [0..<1], rejected: [])
+        _ = queue.call(.request(number: 1, .prepare(prepared)), from: 1) + queue.finishWrites()
+        _ = queue.commit(number: 2) + queue.finishWrites()
+        #expect(queue.lastResponse?.rejection == .busy && queue.store.finished.isEmpty)
     }
 
     @Test(arguments: [false, true]) func `a commit whose response was lost succeeds`(failsOver: Bool) throws {
