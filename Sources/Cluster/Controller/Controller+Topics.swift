@@ -35,8 +35,9 @@ extension Controller {
             }
             do throws(ApiError) {
                 let delayLogs = DelayLogCapacity(for: topic.name, limits: replicaLimits, in: image, at: wallClock)
-                let admitted = try delayLogs?.admit(topic)
-                let plan = try plan(admitted ?? topic, pendingNames: created, capacity: capacity)
+                var admitted = try delayLogs?.admit(topic) ?? topic
+                DelayLogCapacity.fitIfToday(&admitted, into: &capacity, at: wallClock)
+                let plan = try plan(admitted, pendingNames: created, capacity: capacity)
                 try capacity.reserve(for: plan.records)
                 guard quota(Int(plan.result.numPartitions)) else { throw ApiError.quotaExceeded }
                 if let id = topic.configs.first(where: { $0.name == TieringConfiguration.idKey })?.value.flatMap({

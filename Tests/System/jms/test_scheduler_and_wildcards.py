@@ -121,6 +121,30 @@ def test_a_job_whose_next_delay_log_is_refused_delays_no_others_and_stays_on_tim
     assert [delivery.text for delivery in take_all(client, "jobs")] == ["first", "job", "other", "job"]
 
 
+def test_a_job_moves_to_the_next_days_delay_log_although_topics_have_filled_the_broker(make_jms, clock_at):
+    start = (int(time.time()) // DAY - 60) * DAY + 12 * HOUR
+    broker = make_jms(environment=clock_at(start))
+    launch = broker.launch
+    broker.launch = lambda: (launch(), resource.prlimit(broker.process.pid, resource.RLIMIT_NOFILE, (512, 512)))
+    broker.stop()
+    client = logged_in(broker.start().jms_port)
+    client.send("jobs", "first", properties={"AMQ_SCHEDULED_DELAY": 1})
+    scheduled(client)
+    until(lambda: martlet(broker, "topic", "create", "many", "--partitions", 500, "--dry-run", check=False).returncode)
+    for power in range(8, -1, -1):
+        martlet(broker, "topic", "create", f"filler{power}", "--partitions", 2**power, check=False)
+    client.send("jobs", "job", properties={
+        "AMQ_SCHEDULED_DELAY": 1, "AMQ_SCHEDULED_PERIOD": 5 * DAY * 1000, "AMQ_SCHEDULED_REPEAT": 1})
+    channel = connect(broker).channel()
+    until(lambda: count(channel, "jobs") == 2)
+    broker.stop()
+    broker.environment |= clock_at(start + DAY)
+    client = logged_in(broker.start().jms_port)
+    until(lambda: martlet(broker, "topic", "create", "many", "--dry-run", check=False).returncode)
+    client.send("jobs", "other", properties=LATER)
+    assert sorted(scheduled(client)) == ["job", "other"]
+
+
 def test_running_jobs_can_be_removed(jms):
     client = logged_in(jms.jms_port)
     client.send("jobs", "rapid", properties={"AMQ_SCHEDULED_PERIOD": 1, "AMQ_SCHEDULED_REPEAT": 1000})

@@ -26,6 +26,19 @@ struct DelayLogCapacity {
         }
     }
 
+    /// Gives today's topic one partition even on full brokers. Earlier days' topics can be deleted only after their
+    /// recurring jobs have moved there.
+    static func fitIfToday(
+        _ topic: inout CreateTopicsRequest.CreatableTopic, into capacity: inout ReplicaCapacity, at now: Timestamp
+    ) {
+        guard let day = TopicName.day(ofDelayed: topic.name), topic.assignments.isEmpty,
+            (0..<exemptMilliseconds).contains(now.milliseconds - day.milliseconds),
+            capacity.minimum < topic.numPartitions
+        else { return }
+        topic.numPartitions = 1
+        capacity.allowOneMore()
+    }
+
     /// Returns the topic to create, possibly with fewer partitions.
     func admit(_ topic: CreateTopicsRequest.CreatableTopic) throws(ApiError) -> CreateTopicsRequest.CreatableTopic {
         var topic = topic

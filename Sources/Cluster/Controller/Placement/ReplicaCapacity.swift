@@ -17,6 +17,12 @@ struct ReplicaCapacity {
 
     func isFull(_ broker: NodeId) -> Bool { remaining[broker].map { $0 <= 0 } ?? false }
 
+    /// The remaining capacity of the fullest broker.
+    var minimum: Int { remaining.values.min() ?? .max }
+
+    /// Lets each full broker take one more replica, with a file descriptor that was left for connections.
+    mutating func allowOneMore() { remaining = remaining.mapValues { max($0, 1) } }
+
     mutating func reserve(_ broker: NodeId) { remaining[broker]? -= 1 }
 
     /// Reserves capacity for the new partitions in `records`, or throws and reserves nothing.
