@@ -21,6 +21,8 @@ final class JmsTransactions {
 
     /// The estimated memory of a transaction or an acknowledgement, without texts.
     private static let entryBytes = 512
+    /// What a connection may always use for those entries, because acknowledging is how consumers free memory.
+    private static let guaranteedEntryBytes = 64 << 10
 
     private unowned let connection: JmsConnection
     private let memory: MessageMemory
@@ -41,7 +43,7 @@ final class JmsTransactions {
         case TransactionInfo.begin:
             guard open[number] == nil else { return completion(nil) }
             let transaction = Transaction()
-            if let exception = charge(JmsTransactions.entryBytes, to: transaction) { throw exception }
+            if let exception = chargeEntry(to: transaction) { throw exception }
             open[number] = transaction
             completion(nil)
         case TransactionInfo.commit:
@@ -75,9 +77,7 @@ final class JmsTransactions {
         kept.cause = nil
         kept.transaction?.connection = nil
         let texts = [ack.first, ack.last].flatMap { [$0?.text, $0?.producer.connection] } + [ack.consumer.connection]
-        if let exception = charge(
-            texts.reduce(JmsTransactions.entryBytes) { $0 + ($1?.utf8.count ?? 0) }, to: transaction)
-        {
+        if let exception = chargeEntry(textBytes: texts.reduce(0) { $0 + ($1?.utf8.count ?? 0) }, to: transaction) {
             transaction.failure = transaction.failure ?? exception
             throw exception
         }
@@ -104,9 +104,14 @@ final class JmsTransactions {
         for transaction in exchange(&open, with: [:]).values { release(transaction) }
     }
 
-    private func charge(_ byteCount: Int, to transaction: Transaction) -> JavaException? {
+    private func chargeEntry(textBytes: Int = 0, to transaction: Transaction) -> JavaException? {
+        charge(
+            JmsTransactions.entryBytes + textBytes, to: transaction, guaranteed: JmsTransactions.guaranteedEntryBytes)
+    }
+
+    private func charge(_ byteCount: Int, to transaction: Transaction, guaranteed: Int = 0) -> JavaException? {
         memoryBytes += byteCount
-        guard !memory.isExceeded else {
+        guard memoryBytes <= guaranteed || !memory.isExceeded else {
             memoryBytes -= byteCount
             return .resourceLimit(SessionChannel.transactionTooLarge.explanation)
         }

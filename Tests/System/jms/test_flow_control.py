@@ -55,6 +55,22 @@ def test_other_work_on_the_connection_continues(limited):
     publisher.await_response(numbers[-1])
 
 
+def test_acknowledgements_can_be_committed_while_other_transactions_have_all_the_memory(limited):
+    consumer = logged_in(limited.jms_port).subscribe("jobs", prefetch=1)
+    consumer.send("jobs", "a")
+    hoarder = logged_in(limited.jms_port)
+    hoarder.begin()
+    for size in (100_000, 1000, 1):
+        # A refused send discards the transaction's messages, but it keeps their memory until it ends.
+        with pytest.raises(Refused, match="not enough queue memory"):
+            for _ in range(200):
+                hoarder.send("results", " " * size)
+    consumer.begin()
+    consumer.acknowledge(consumer.receive())
+    consumer.commit()
+    assert drain(connect(limited).channel(), "jobs") == []
+
+
 def test_a_connection_can_consume_the_messages_that_hold_back_its_own_sends(limited):
     client = logged_in(limited.jms_port).subscribe(NEWS, prefetch=1)
     numbers = [client.post_message(NEWS, f"{number}{PADDING}") for number in range(60)]
