@@ -56,8 +56,10 @@ package struct SendRequest: Sendable {
     /// Returns nil if the decompressed body is larger than `limit`.
     package func decompressedBody(limit: Int) throws(Refusal) -> ByteSlice? {
         guard isCompressed else { return body }
+        // The Java client 4.9.8 can announce LZ4 or Zstandard for a zlib body. Neither format starts with zlib's 0x78.
+        let isZlib = !body.isEmpty && body[0] == 0x78
         do throws(CompressionError) {
-            switch systemFlags >> 8 & 7 {
+            switch isZlib ? 0 : systemFlags >> 8 & 7 {
             case 1: return try CompressionType.lz4.decompress(body, limit: limit)
             case 2: return try CompressionType.zstd.decompress(body, limit: limit)
             default: return try body.zlibDecompressed(limit: limit)

@@ -15,7 +15,7 @@ from rocketmq_fixtures import HOUR_MS, client, group, make_rocketmq, rocketmq, s
 MAX_BODY_BYTES = 4 << 20
 # The compressors, and the system flags that announce them.
 CODECS = {"zlib": (zlib.compress, 1), "zlib-5.x": (zlib.compress, 0x301), "lz4": (lz4.frame.compress, 0x101),
-          "zstd": (zstandard.compress, 0x201)}
+          "zstd": (zstandard.compress, 0x201), "zlib-announced-as-lz4": (zlib.compress, 0x101)}
 
 
 # Routes and topics
