@@ -23,6 +23,10 @@ enum FuzzLogins {
             Entry("openwire-command") { fuzzOpenWireCommand($0.all()) },
             Entry("openwire-properties") { fuzzOpenWireProperties($0.all()) },
             Entry("java-text") { fuzzJavaText($0.all()) },
+            Entry("remoting-frame") { fuzzRemotingFrame($0.all()) },
+            Entry("remoting-batch") { fuzzRemotingBatch(codec: $0.choice(4), $0.all()) },
+            Entry("remoting-body") { fuzzRemotingBody($0.all()) },
+            Entry("remoting-origin") { fuzzRemotingOrigin($0.all()) },
         ])
     }
 }

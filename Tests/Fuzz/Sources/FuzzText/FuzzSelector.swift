@@ -6,21 +6,21 @@ import FuzzDriver
 import Records
 import Selectors
 
-/// The input is encoded AMQP properties, a header value and a selector.
+/// The input is encoded AMQP properties, a header value and a selector. RocketMQ's dialect includes JMS's.
 func fuzzSelector(_ input: inout Input) {
     let properties = ByteSlice(input.part())
     let header = ByteSlice(input.part())
     let text = input.text()
     let selector: Selector
     do {
-        selector = try Selector(text)
+        selector = try Selector(text, dialect: .rocketMq)
     } catch {
         precondition((1...text.unicodeScalars.count + 1).contains(error.column), "an error's column is in the text")
         precondition(error.description.printable == error.description, "an error is safe to print")
         return
     }
     // The negation may exceed a limit.
-    let negation = try? Selector("NOT (\(text))")
+    let negation = try? Selector("NOT (\(text))", dialect: .rocketMq)
     func check(_ evaluate: (Selector) -> Selector.Result) {
         let results = [evaluate(selector), negation.map(evaluate)]
         precondition(results != [.selected, .selected], "a selector and its negation exclude each other")
