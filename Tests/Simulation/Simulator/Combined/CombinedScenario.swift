@@ -1,6 +1,7 @@
-// Runs AMQP, JMS, share groups, delays, deduplication, transactions and tiered storage together, on three brokers with
-// one to four event loops and little request memory. Every fault strikes once, in an order that the seed chooses.
-// `MessageLedger` has the safety rules; in addition, every sender must make progress again after each fault.
+// Runs AMQP, JMS, RocketMQ, share groups, delays, deduplication, transactions and tiered storage together, on three
+// brokers with one to four event loops and little request memory. Every fault strikes once, in an order that the seed
+// chooses. `MessageLedger` and `RocketMqLedger` have the safety rules; in addition, every sender must make progress again
+// after each fault. RocketMQ clients can take 30 seconds to notice a change, so they must do so only after the last.
 
 import Environment
 
@@ -18,6 +19,7 @@ package final class CombinedScenario {
     private let ledger: MessageLedger
     private let clients: CombinedClients
     private let jmsClients: JmsClients
+    private let rocketMqClients: RocketMqClients
     /// With page-cache durability, a total power loss may take earlier messages.
     private let isSynced: Bool
 
@@ -34,11 +36,13 @@ package final class CombinedScenario {
             "transaction.abort.timed.out.transaction.cleanup.interval.ms": "2000",
         ]
         if !isSynced { settings["log.durability"] = "page-cache" }
-        cluster = QueueCluster(seed: seed, amqpSettings: settings)
+        settings.merge(RocketMqClients.settings) { $1 }
+        cluster = QueueCluster(seed: seed, amqpSettings: settings, servesRocketMq: true)
         bucket = VirtualBucket(cluster.simulator)
         ledger = MessageLedger(cluster.simulator)
         clients = CombinedClients(cluster, ledger: ledger)
         jmsClients = JmsClients(cluster, ledger: ledger)
+        rocketMqClients = RocketMqClients(cluster, onViolation: ledger.recordViolation)
         for broker in cluster.brokers {
             broker.bucket = bucket
         }
@@ -70,7 +74,7 @@ package final class CombinedScenario {
             }
         }
         AmqpScript(at: anyBroker).declareDelayedExchange("later", boundTo: "orders")
-        return true
+        return rocketMqClients.createTopics(isSynced: isSynced)
     }
 
     private func run() {
@@ -85,6 +89,7 @@ package final class CombinedScenario {
         clients.produceDuplicates(to: "orders")
         clients.produceTransactions(to: "payments")
         jmsClients.start()
+        rocketMqClients.start()
         simulator.pass(seconds: 5)
         // As in Apache Kafka, transactions can hang if all replicas of an unsynced log lose power. AMQP and JMS
         // commits are then not atomic.
@@ -98,16 +103,19 @@ package final class CombinedScenario {
             let fault = faults.remove(at: simulator.number(in: 0...faults.count - 1))
             awaitCommit()
             simulator.addTrace("FAULT \(fault)")
+            rocketMqClients.rebalanceSoon()
             inject(fault)
             expectProgress(after: fault)
             for broker in cluster.brokers { broker.disk.faults.repair() }
         }
         clients.isSending = false
         jmsClients.isSending = false
+        rocketMqClients.finishSending()
         guard ledger.violations.isEmpty else { return }
         if !simulator.eventually({ ledger.missing.isEmpty }) {
             ledger.recordViolation("confirmed, but never delivered: \(ledger.missing.prefix(5))")
         }
+        rocketMqClients.expectCompletion()
         if !bucket.written.contains(where: { $0.hasSuffix(".log") }) { ledger.recordViolation("nothing was uploaded") }
     }
 
@@ -133,7 +141,7 @@ package final class CombinedScenario {
         switch fault {
         case .totalPowerLoss:
             if !isSynced { ledger.excuseMessages(in: CombinedScenario.queues + JmsClients.destinations) }
-            cluster.cutAllPower()
+            cluster.cutAllPower { if !isSynced { rocketMqClients.excuseUnsyncedWrites() } }
         case .replacedDisk:
             ledger.excuseMessages(in: ["solo"])
             cluster.replaceDisk(of: cluster.leader(of: "queue.solo") ?? anyBroker)

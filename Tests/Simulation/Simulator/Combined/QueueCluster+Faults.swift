@@ -10,7 +10,7 @@ extension QueueCluster {
     static let second: Int64 = 1_000_000_000
 
     /// A cluster with AMQP and OpenWire listeners, short timeouts and few internal partitions.
-    convenience init(seed: UInt64, amqpSettings: [String: String]) {
+    convenience init(seed: UInt64, amqpSettings: [String: String], servesRocketMq: Bool = false) {
         let common = [
             "martlet.amqp.guest.remote": "true", "share.coordinator.state.topic.num.partitions": "1",
             "martlet.delay.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1",
@@ -20,10 +20,11 @@ extension QueueCluster {
             "broker.heartbeat.interval.ms": "1000", "replica.lag.time.max.ms": "5000",
         ]
         self.init(seed: seed) { node in
-            let listeners = [
+            var listeners = [
                 ("martlet.amqp.listeners", "AMQP://\(node):5672"),
                 ("martlet.openwire.listeners", "tcp://\(node):\(OpenWireLink.port)"),
             ]
+            if servesRocketMq { listeners.append(("martlet.rocketmq.listeners", "tcp://\(node):\(RemotingLink.port)")) }
             return listeners + common.merging(amqpSettings) { $1 }.sorted(by: <)
         }
     }

@@ -12,6 +12,8 @@ final class ProcessLifetime: @unchecked Sendable {
     let name: String
     /// Where it runs, for the network.
     let machine: String
+    /// The IP address that servers see for its connections. By default, all processes share one.
+    var address: String?
     /// The maximum queueing delay of a pool job in microseconds, or nil for the simulator's default.
     var maxPoolDelay: Int?
     /// The whole process is paused until this time, as on a thrashing machine.

@@ -151,6 +151,7 @@ struct VirtualNetwork: Network {
             near.isOutgoing = true
             near.peer = far
             far.peer = near
+            if let host = lifetime.address { far.remoteAddress = SocketAddress(host: host, port: 2) }
             internet.open += [near, far]
             let accept = listener.accept
             far.virtualLoop.enter(after: internet.simulator.delay(upTo: 100)) { accept(far) }
@@ -205,7 +206,7 @@ final class VirtualTransport: Transport {
 
     var loop: any EventLoop { virtualLoop }
     let localAddress = SocketAddress(host: "10.0.0.1", port: 1)
-    let remoteAddress = SocketAddress(host: "10.0.0.2", port: 2)
+    fileprivate(set) var remoteAddress = SocketAddress(host: "10.0.0.2", port: 2)
     var unsentBytes: Int { 0 }
 
     init(_ loop: VirtualLoop, internet: VirtualInternet, lifetime: ProcessLifetime) {

@@ -60,11 +60,10 @@ final class QueueCluster {
         }
     }
 
-    /// Creates a topic with one partition.
-    func create(_ name: String, settings: [String: String], replicas: Int16 = 3) -> Bool {
+    func create(_ name: String, settings: [String: String], replicas: Int16 = 3, partitions: Int32 = 1) -> Bool {
         var topic = CreateTopicsRequest.CreatableTopic {
             $0.name = name
-            $0.numPartitions = 1
+            $0.numPartitions = partitions
             $0.replicationFactor = replicas
         }
         for (key, value) in settings.sorted(by: <) + [("min.insync.replicas", "2")] {
