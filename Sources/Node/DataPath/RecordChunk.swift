@@ -26,12 +26,20 @@ package final class RecordChunk: Sendable {
     package let byteCount: Int
 
     /// Reads starting at the batch that contains the first offset of `offsets`.
-    package init(_ log: PartitionLog, offsets: Range<Offset>, maxBytes: Int, size: ReadSize, access: DiskAccess)
-        throws
-    {
+    ///
+    /// Mapped pages count toward the process's memory, but mapping a segment again costs more than reading a small
+    /// batch. The segment is unmapped when the read passes a multiple of `unmapIntervalBytes`, by default always.
+    package init(
+        _ log: PartitionLog, offsets: Range<Offset>, maxBytes: Int, size: ReadSize, access: DiskAccess,
+        unmapIntervalBytes: Int = 1
+    ) throws {
         let batches = try log.batches(
             from: offsets.lowerBound, limit: offsets.upperBound, maxRecords: 1000, maxBytes: maxBytes, access: access)
-        log.unmapSegment(holding: offsets.lowerBound)
+        let start = batches.first?.region.position ?? 0
+        let readBytes = batches.reduce(0) { $0 + $1.region.count }
+        if batches.isEmpty || start % unmapIntervalBytes + readBytes >= unmapIntervalBytes {
+            log.unmapSegment(holding: offsets.lowerBound)
+        }
         guard let first = batches.first?.header, let last = batches.last?.header else {
             throw LogReadError.offsetOutOfRange
         }

@@ -23,6 +23,8 @@ final class CommittedReader {
     }
 
     private static let chunkBytes = 256 << 10
+    /// A consumer that keeps up pulls each message separately.
+    private static let unmapIntervalBytes = 128 << 10
     /// The groups that can read different parts of a partition without evicting each other's chunks.
     private static let maxChunksPerPartition = 8
     private static let idleTime = Duration.seconds(2)
@@ -75,7 +77,9 @@ final class CommittedReader {
     {
         let end = replica.lastStableOffset
         guard offset < end else { throw LogReadError.offsetOutOfRange }
-        return try RecordChunk(replica.log, offsets: offset..<end, maxBytes: chunkBytes, size: size, access: access)
+        return try RecordChunk(
+            replica.log, offsets: offset..<end, maxBytes: chunkBytes, size: size, access: access,
+            unmapIntervalBytes: unmapIntervalBytes)
     }
 
     private func readOnPool(
