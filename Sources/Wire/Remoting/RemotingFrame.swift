@@ -123,16 +123,29 @@ package struct RemotingFrame: Equatable, Sendable {
         }
     }
 
+    /// Every message costs two responses, so this avoids the allocations of a `Json` value.
     private func writeJson(to writer: inout ByteWriter) {
-        var members: [(String, Json)] = [
-            ("code", .int(code)), ("language", .string("JAVA")), ("version", .int(version)), ("opaque", .int(opaque)),
-            ("flag", .int(kind.flag)), ("extFields", .object(fields.entries.map { ($0.name, .string($0.value)) })),
-        ]
-        if !remark.isEmpty { members.append(("remark", .string(remark))) }
-        var bytes: [UInt8] = []
-        bytes.reserveCapacity(256)
-        Json.object(members).append(to: &bytes)
-        writer.write(bytes)
+        writer.write(utf8: #"{"code":"#)
+        writer.writeDecimal(Int64(code))
+        writer.write(utf8: #","language":"JAVA","version":"#)
+        writer.writeDecimal(Int64(version))
+        writer.write(utf8: #","opaque":"#)
+        writer.writeDecimal(Int64(opaque))
+        writer.write(utf8: #","flag":"#)
+        writer.writeDecimal(Int64(kind.flag))
+        writer.write(utf8: #","extFields":{"#)
+        for (index, entry) in fields.entries.enumerated() {
+            if index > 0 { writer.writeInteger(UInt8(ascii: ",")) }
+            writer.writeQuoted(entry.name)
+            writer.writeInteger(UInt8(ascii: ":"))
+            writer.writeQuoted(entry.value)
+        }
+        writer.writeInteger(UInt8(ascii: "}"))
+        if !remark.isEmpty {
+            writer.write(utf8: #","remark":"#)
+            writer.writeQuoted(remark)
+        }
+        writer.writeInteger(UInt8(ascii: "}"))
     }
 
     // MARK: Binary headers
@@ -179,6 +192,13 @@ extension ByteReader {
 }
 
 extension ByteWriter {
+    fileprivate mutating func writeQuoted(_ text: String) {
+        if text.utf8.contains(where: JsonText.needsEscape) { return JsonText.quote(ByteSlice(text.utf8), into: &self) }
+        writeInteger(UInt8(ascii: "\""))
+        write(utf8: text)
+        writeInteger(UInt8(ascii: "\""))
+    }
+
     mutating func writeSized<Length: FixedWidthInteger & BitwiseCopyable>(_ text: String, by _: Length.Type) {
         writeInteger(Length(clamping: text.utf8.count))
         write(utf8: text)
