@@ -1,4 +1,4 @@
-"""RocketMQ clients on three nodes. The tests share a cluster, and each leaves all nodes running."""
+"""RocketMQ clients on three nodes. The tests share a cluster, which is made healthy again after each."""
 import concurrent.futures
 import contextlib
 import itertools
@@ -87,8 +87,7 @@ def shared_cluster(tmp_path_factory):
 def cluster(shared_cluster):
     yield shared_cluster
     shared_cluster.close_clients()
-    if not all(node.running() for node in shared_cluster.nodes):
-        shared_cluster.recover()
+    shared_cluster.recover()
 
 
 @contextlib.contextmanager
