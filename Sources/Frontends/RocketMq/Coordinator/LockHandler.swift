@@ -54,8 +54,8 @@ enum LockHandler {
         frontend.after(LeaderClient.retryDelay) { lock(request, for: call, completion: completion) }
     }
 
-    /// A late unlock could end the client's next lock, while a lost one only makes the next owner wait for the lease. It
-    /// is therefore sent only once, and not by a node that may be fenced, whose clients may have a new home.
+    /// A late unlock could end the client's next lock, while a lost one only makes the next owner wait for the lease.
+    /// It is therefore sent only once, and not by a node that may be fenced, whose clients may have a new home.
     private static func unlock(
         _ request: RocketMqLock, of group: GroupName, for call: RemotingCall, completion: @escaping Completion
     ) {

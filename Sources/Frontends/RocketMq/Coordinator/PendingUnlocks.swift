@@ -1,5 +1,5 @@
-// The unlock requests that this node has received, and the coordinator has not answered yet. Clients do not wait for the
-// response. If their next lock request overtook the unlock, they would trust a lock that is then given to another consumer.
+// The unlock requests that this node has received, and the coordinator has not answered yet. Clients do not wait for
+// the response. If their next lock request overtook the unlock, they would trust a lock that then goes to another.
 
 import Basics
 import KafkaProtocol

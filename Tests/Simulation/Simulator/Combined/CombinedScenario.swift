@@ -1,6 +1,6 @@
 // Runs AMQP, JMS, RocketMQ, share groups, delays, deduplication, transactions and tiered storage together, on three
 // brokers with one to four event loops and little request memory. Every fault strikes once, in an order that the seed
-// chooses. `MessageLedger` and `RocketMqLedger` have the safety rules; in addition, every sender must make progress again
+// chooses. `MessageLedger` and `RocketMqLedger` have the safety rules; in addition, every sender must make progress
 // after each fault. RocketMQ clients can take 30 seconds to notice a change, so they must do so only after the last.
 
 import Environment

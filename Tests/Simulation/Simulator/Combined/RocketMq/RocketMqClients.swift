@@ -1,5 +1,5 @@
-// The RocketMQ applications of `CombinedScenario`: four kinds of producers, and their consumers. They run throughout, and
-// report to a `RocketMqLedger`.
+// The RocketMQ applications of `CombinedScenario`: four kinds of producers, and their consumers. They run throughout,
+// and report to a `RocketMqLedger`.
 
 import Basics
 import Bytes
@@ -60,8 +60,8 @@ final class RocketMqClients {
         for bookkeeper in bookkeepers { bookkeeper.giveUp(queue, after: simulator.delay(upTo: 1_000_000)) }
     }
 
-    /// Call when all replicas of the unsynced logs lose power. New messages then reuse the offsets of lost ones, and the
-    /// protocol has no leader epoch that would reveal this, so the consumer must be rewound.
+    /// Call when all replicas of the unsynced logs lose power. New messages then reuse the offsets of lost ones, and
+    /// the protocol has no leader epoch that would reveal this, so the consumer must be rewound.
     func excuseUnsyncedWrites() {
         ledger.excuseUnsyncedWrites(to: RocketMqClients.events)
         worker?.consume(from: 0)
@@ -112,8 +112,8 @@ final class RocketMqClients {
 
     // MARK: Transactions
 
-    /// The local transaction runs only if the half message is acknowledged. If it is slow, only a check-back can tell the
-    /// broker its outcome.
+    /// The local transaction runs only if the half message is acknowledged. If it is slow, only a check-back can tell
+    /// the broker its outcome.
     private func sendInTransaction(to queue: Int32, completion: @escaping (Bool) -> Void) {
         var message = ledger.sendHalf(to: RocketMqClients.events, queue: queue)
         message.properties = [("TRAN_MSG", "true"), ("PGROUP", RocketMqClients.group)]

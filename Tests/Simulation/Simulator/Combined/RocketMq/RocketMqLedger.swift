@@ -7,7 +7,7 @@
 // 5. Every delivered message was sent, and only one that always fails is dead-lettered.
 // 6. No queue is granted to a consumer while another still trusts its own lock.
 //
-// A power loss that may take unsynced writes excuses the earlier messages from rule 1, and the earlier locks from rule 6.
+// A power loss that may take unsynced writes excuses earlier messages from rule 1, and earlier locks from rule 6.
 
 final class RocketMqLedger {
     /// What the consumer does with a message.
