@@ -128,12 +128,17 @@ extension GroupCoordinator {
                     $0.topic = topic.name
                     $0.partition = partition.index
                 }
+                // A reset must not make the offset of a RocketMQ consumer expire.
+                let isPermanent =
+                    commit.epoch < 0
+                    && offsets.offset(commit.groupId, topic: topic.name, partition: partition.index)?.expireTime?
+                        .milliseconds == .max
                 let value = OffsetCommitValue {
                     $0.offset = partition.offset
                     $0.leaderEpoch = partition.leaderEpoch
                     $0.metadata = partition.metadata
                     $0.commitTimestamp = moment.wallClock.milliseconds
-                    $0.expireTimestamp = expiry
+                    $0.expireTimestamp = isPermanent ? .max : expiry
                     $0.topicId = topicId
                 }
                 records.append(.offset(key, value))

@@ -14,7 +14,7 @@ package struct CommittedOffset: Hashable, Sendable {
     package var commitTime: Timestamp
     /// When the group first committed this offset. Committing the same offset again does not update it.
     package fileprivate(set) var progressTime: Timestamp
-    /// When the offset expires. Only old clients can set this.
+    /// When the offset expires. Only old Kafka clients and RocketMQ consumers set this.
     package var expireTime: Timestamp?
     package var topicId: Uuid
     var order: UInt64
