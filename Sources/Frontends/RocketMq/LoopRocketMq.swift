@@ -21,6 +21,7 @@ final class LoopRocketMq: LoopService {
     private(set) lazy var leaders = LeaderClient(self)
     private(set) lazy var writers = PartitionWriters(self)
     private(set) lazy var reader = CommittedReader(context)
+    private(set) lazy var recordWatches = RecordWatches(on: loop)
     private(set) lazy var topics = TopicCreator(context)
     private(set) lazy var memberReporter = MemberReporter(self)
     var filters = FilterCache()
@@ -33,13 +34,14 @@ final class LoopRocketMq: LoopService {
         self.context = context
         self.groups = groups
         self.server = server
-        routes = Routes(context)
+        routes = Routes(context, offsetGuard: server.offsetGuard)
         coordinators = CoordinatorDriver(
             .rocketMq(context.node.configuration), context: context, among: server.coordinators)
         coordinators.effectHandler = { [unowned self] task, leadership in
             HalfMessageJob(task, leadership: leadership, frontend: self).start()
         }
         server.loops.set(self, in: context.loop)
+        if !node.configuration.rocketMqListeners.isEmpty { server.offsetGuard.watchForStalls(on: self) }
     }
 
     var loop: any EventLoop { context.loop }

@@ -24,6 +24,7 @@ package final class RocketMqServer: Sendable {
     let quotas: SharedQuotas
     let authenticator: Authenticator
     let clients = ClientDirectory()
+    let unverifiedInput = UnverifiedInput()
     let offsetGuard = OffsetGuard()
     let pendingUnlocks = PendingUnlocks()
     let loops: PerLoop<LoopRocketMq>

@@ -10,6 +10,9 @@ package struct Subscription: Hashable, Sendable {
         case sql
     }
 
+    /// Fits into a string of a request between brokers.
+    private static let maxBytes = 32_000
+
     package let language: Language
     package let expression: String
     /// Grows when the consumer subscribes again.
@@ -24,6 +27,9 @@ package struct Subscription: Hashable, Sendable {
     package init(type: String?, expression: String?, version: Int64 = 0) throws(Refusal) {
         guard ["", "TAG", "SQL92"].contains(type ?? "") else {
             throw Refusal(.invalidFilter, reason: "the filter's type must be TAG or SQL92")
+        }
+        guard expression?.utf8.count ?? 0 <= Subscription.maxBytes else {
+            throw Refusal(.invalidFilter, reason: "the filter is longer than \(Subscription.maxBytes) bytes")
         }
         self.init(type == "SQL92" ? .sql : .tags, expression: expression ?? "", version: version)
     }
@@ -50,6 +56,8 @@ package struct Heartbeat: Sendable {
 
     /// The limit for the total of subscriptions, and for each kind of group.
     package static let maxCount = 10_000
+    /// The limit for the names and filters, which the broker keeps.
+    private static let maxTextBytes = 1 << 20
 
     package let clientId: String
     package let producerGroups: [String]
@@ -73,6 +81,16 @@ package struct Heartbeat: Sendable {
             return Consumer(
                 group: try consumer.name("groupName"), isBroadcast: consumer.isBroadcast, subscriptions: subscriptions)
         }
+        guard textBytes <= Heartbeat.maxTextBytes else {
+            throw Refusal(
+                .error, reason: "a client's groups and subscriptions may have \(Heartbeat.maxTextBytes) bytes")
+        }
+    }
+
+    private var textBytes: Int {
+        let subscriptions = consumers.flatMap(\.subscriptions)
+        let filters = subscriptions.compactMap { try? $0.value.get().expression }
+        return (producerGroups + subscriptions.map(\.key) + filters).reduce(0) { $0 + $1.utf8.count }
     }
 }
 

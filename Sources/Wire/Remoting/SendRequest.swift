@@ -16,6 +16,8 @@ package struct SendRequest: Sendable {
     package static let defaultMaxRetries: Int32 = 16
     /// The response has an ID for each message.
     package static let maxBatchCount = 50_000
+    /// Bounds the time that a batch takes from its event loop.
+    private static let maxBatchPropertyCount = 4 * maxBatchCount
 
     package let producerGroup: String
     package let topic: String
@@ -89,6 +91,14 @@ package struct SendRequest: Sendable {
         }
         guard reader.remaining == 0 else {
             throw Refusal(.illegalMessage, reason: "the batch has more than \(SendRequest.maxBatchCount) messages")
+        }
+        var propertyCount = 0
+        for message in messages where propertyCount <= SendRequest.maxBatchPropertyCount {
+            propertyCount += message.properties.count { _ in true }
+        }
+        guard propertyCount <= SendRequest.maxBatchPropertyCount else {
+            throw Refusal(
+                .illegalMessage, reason: "the batch has more than \(SendRequest.maxBatchPropertyCount) properties")
         }
         return messages
     }

@@ -226,12 +226,15 @@ def test_an_offset_beyond_the_high_watermark_is_not_corrected(cluster):
 
 def test_an_unanswered_offset_query_keeps_its_client_from_jumping_to_the_end(cluster, group):
     def is_guarded(client, code):
-        return "has just failed" in client.call(code, {"topic": name, "queueId": 0, "timestamp": 0}).remark
+        return "have failed" in client.call(code, {"topic": name, "queueId": 0, "timestamp": 0}).remark
 
     cluster.connect(cluster.node(1)).commit(group, cluster.topic_on(cluster.node(1)), 0)
     node = cluster.others(coordinator(cluster, group))[0]
     name = cluster.topic_on(node)
     client, neighbor, stranger = cluster.connect(node), cluster.connect(node), cluster.connect(node, source="127.0.0.2")
+    # Without consumers, they are exempt from the doubt about all queries that follows a node's failure.
+    for each in (client, neighbor, stranger):
+        each.heartbeat()
     client.send_batch(name, [b"m"] * 3)
     client.commit(group, name, 1)
     with paused(cluster.others(node)):
@@ -241,6 +244,23 @@ def test_an_unanswered_offset_query_keeps_its_client_from_jumping_to_the_end(clu
         assert not is_guarded(client, Code.MIN_OFFSET) and not is_guarded(stranger, Code.MAX_OFFSET)
         assert client.is_pending(query)
     assert client.committed(group, name) == 1
+
+
+def test_a_commit_is_kept_while_its_topic_is_offline_and_its_coordinator_restarts(cluster, group):
+    home, leader = cluster.node(1), cluster.node(3)
+    name, admin = unique("topic"), cluster.admin()
+    admin.create_topics([NewTopic(name, 1, replica_assignment=[[leader.number]])])[name].result(120)
+    client = cluster.connect(home)
+    until(lambda: client.queue_count(name))
+    half = client.prepare(name, group, b"committed")
+    leader.kill()
+    client.decide(group, half, COMMIT)
+    for node in cluster.others(leader):
+        node.kill()
+    cluster.recover()
+    client = cluster.connect(home)
+    client.decide(group, half, ROLLBACK)
+    assert client.receive(name, 1)[0].body == b"committed"
 
 
 def test_a_stopping_node_leaves_the_routes_and_serves_its_clients_until_they_go(cluster, group):

@@ -1,10 +1,12 @@
 """The RocketMQ listener's fixed timeouts and its largest limits. Those that take minutes run only in `make check`."""
 import subprocess
+import time
 
 import pytest
+from command_line import martlet
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import NewTopic
-from harness import FULL, SUPPORT, until
+from harness import FULL, SUPPORT, pause, resume_process, until
 from remoting_client import ROLLBACK, Closed, Code, Status, consumer, refused, send_fields
 from rocketmq_fixtures import make_rocketmq  # noqa: F401
 
@@ -20,13 +22,15 @@ def test_after_a_month_offsets_remain_and_a_half_message_without_a_producer_is_a
     client = broker.connect()
     client.prepare("orders", "gone", b"orphan")
     client.commit("rocketmq", "orders", 5)
+    client.commit("reset", "orders", 5)
+    martlet(broker, "group", "reset", "reset", "orders", "--to-earliest", "--execute")
     with broker.consumer("kafka") as kafka:
         kafka.commit(offsets=[TopicPartition("orders", 0, 5)], asynchronous=False)
     broker.stop()
     broker.environment["CLOCK_SHIFT"] = "0"
     client = broker.start().connect()
     until(lambda: client.committed("kafka", "orders", setZeroIfNotFound="false") is None)
-    assert client.committed("rocketmq", "orders") == 5
+    assert [client.committed(name, "orders", setZeroIfNotFound="false") for name in ("rocketmq", "reset")] == [5, 0]
     assert client.receive("TRANS_CHECK_MAX_TIME_TOPIC", 1)[0].body == b"orphan"
 
 
@@ -38,6 +42,27 @@ def test_an_offset_query_without_a_coordinator_never_gets_a_response(make_rocket
     # The broker retries a commit for as long as a query, so it has given up both by the time of this response.
     assert client.call(Code.COMMIT_OFFSET, queue | {"consumerGroup": "second", "commitOffset": 1}).code == Status.UNAVAILABLE
     assert client.is_pending(query)
+
+
+@pytest.mark.parametrize("fault", ["restart", "stall"])
+def test_after_a_query_may_have_been_missed_only_new_groups_get_the_end_of_a_queue(make_rocketmq, fault):
+    broker = make_rocketmq()
+    client = broker.connect().heartbeat(consumer("billing"))
+    queue = {"topic": client.create_topic("orders"), "queueId": 0}
+    client.lock("billing", "orders", [0])
+    client.commit("billing", "orders", 0)
+    if fault == "restart":
+        broker.kill()
+        client = broker.start().connect()
+    else:
+        pause(broker.process)
+        # The length of the stall, which exceeds the shortest timeout of a client.
+        time.sleep(3.1)
+        resume_process(broker.process)
+    assert "have failed" in client.call(Code.MAX_OFFSET, queue).remark
+    assert broker.connect().heartbeat().offset(Code.MAX_OFFSET, "orders") == 0
+    assert client.committed("new", "orders", setZeroIfNotFound="false") is None
+    assert client.offset(Code.MAX_OFFSET, "orders") == 0
 
 
 @only_full

@@ -4,6 +4,7 @@ import re
 import shutil
 import socket
 import struct
+import zlib
 
 import pytest
 from admin_listener import SETTING, admin_port, send_request
@@ -11,7 +12,8 @@ from command_line import martlet, run_martlet
 from full_disk_fixtures import small_disk  # noqa: F401
 from harness import free_port, until
 from remoting_client import (
-    BINARY, COMMIT, RESPONSE, ROLLBACK, Closed, Code, Status, consumer, encode_header, frame, pull_fields, refused, send_fields)
+    BINARY, COMMIT, RESPONSE, ROLLBACK, Closed, Code, Status, consumer, encode_header, frame, pull_fields, refused, send_fields,
+    subscription)
 from rocketmq_fixtures import (  # noqa: F401
     USERS_KEY, client, group, make_rocketmq, rocketmq, shared_broker, topic, unique, users_setting)
 
@@ -213,6 +215,40 @@ def test_a_quota_for_a_client_id_throttles_the_group_of_that_name(rocketmq, clie
     # Each attempt has a new connection, since a throttled one is paused.
     until(lambda: work(rocketmq.connect(), group) and rocketmq.metric("throttled_seconds_total") > before)
     assert work(client, "unlimited").code == Status.SUCCESS
+
+
+def test_a_user_cannot_escape_its_quotas(rocketmq, client, topic, group):
+    client.send(topic, bytes(20_000))
+    message, = client.pull(topic).messages
+    martlet(rocketmq, "quota", "set", "--client-id", group, "--produce", "1000", "--fetch", "1")
+    lookup = {"offset": message.position, "group": group}
+    until(lambda: "fetch quota" in rocketmq.connect().call(Code.VIEW_MESSAGE, lookup).remark)
+    assert rocketmq.connect().pull(topic, group=group).code == Status.NOTHING_NEW
+    for request in (lambda other: other.send(topic, zlib.compress(bytes(20_000)), producerGroup=group, sysFlag=1),
+                    lambda other: other.send_back(group, message, level=18)):
+        before = rocketmq.metric("throttled_seconds_total")
+        request(rocketmq.connect())
+        assert rocketmq.metric("throttled_seconds_total") > before
+
+
+def test_the_memory_of_waiting_pulls_is_limited(client, topic):
+    pulls = [client.start(Code.PULL, pull_fields(topic, wait_ms=30_000), bytes(1 << 20)) for _ in range(8)]
+    assert "would hold more than" in client.response(pulls[-1]).remark and client.is_pending(pulls[0])
+
+
+def test_the_filters_of_a_heartbeat_are_limited(client, group):
+    with refused(Status.ERROR, "may have 1048576 bytes"):
+        client.heartbeat(consumer(group, *(subscription(f"topic{number}", "t" * 30_000) for number in range(40))))
+
+
+def test_the_properties_of_a_batch_are_limited(client, topic):
+    with refused(Status.ILLEGAL_MESSAGE, "more than 200000 properties"):
+        client.send_batch(topic, [b"m"] * 101, {f"{number}": "v" for number in range(2000)})
+
+
+def test_a_message_that_no_consumer_could_receive_is_refused(client, group):
+    with refused(Status.ILLEGAL_MESSAGE, "larger than"):
+        client.send(f"%RETRY%{group}", bytes(MAX_FRAME_BYTES - 600))
 
 
 def test_metrics(make_rocketmq):

@@ -16,7 +16,7 @@ from tls_fixtures import PASSWORD, certificates  # noqa: F401
 USERS = {
     "nobody": [], "describer": ["describe"], "reader": ["read"], "writer": ["write"], "creator": ["create"],
     "founder": ["create", "write"], "owner": ["create", "alter"], "member": ["group"], "watcher": ["group", "describe"],
-    "consumer": ["group", "read"], "replier": ["reply"]}
+    "consumer": ["group", "read"], "replier": ["reply"], "requester": ["replies"]}
 MAY_DESCRIBE = {"describer", "reader", "writer", "founder", "owner", "watcher", "consumer"}
 MAY_READ = {"reader", "consumer"}
 MAY_WRITE = {"writer", "founder"}
@@ -76,7 +76,8 @@ def secured_broker(tmp_path_factory, certificates):
         "connection.failed.authentication.delay.ms=1", *tls_settings(certificates, "requested"),
         listeners=[f"ssl://127.0.0.1:{tls_port}"])
     broker.audit_log, broker.tls_port = directory / "audit.log", tls_port
-    special = {"group": ("read", "billing", ResourceType.GROUP), "reply": ("write", "martlet_REPLY_TOPIC")}
+    special = {"group": ("read", "billing", ResourceType.GROUP), "reply": ("write", "martlet_REPLY_TOPIC"),
+               "replies": ("read", "martlet_REPLY_TOPIC")}
     with running(broker):
         grant(broker, *(
             acl(user, *special.get(permission, (permission, "orders", ResourceType.TOPIC, ResourcePatternType.PREFIXED)))
@@ -166,7 +167,7 @@ def add_queues(client, broker):
 
 
 def reply(client, broker):
-    requester = broker.connect("nobody").heartbeat()
+    requester = broker.connect("requester").heartbeat()
     client.send("martlet_REPLY_TOPIC", properties={"REPLY_TO_CLIENT": requester.id}, code=Code.REPLY_V2)
 
 
@@ -229,6 +230,29 @@ REQUESTS = {
 def test_permissions(secured, name):
     request, expected = REQUESTS[name]
     assert {user for user in USERS if is_allowed(lambda: request(secured.connect(user), secured))} == expected
+
+
+def test_a_user_cannot_receive_the_replies_of_another(secured):
+    requester, impostor = secured.connect("requester").heartbeat(), secured.connect("nobody")
+    impostor.id = requester.id
+    with refused(Status.DENIED, "another user"):
+        impostor.heartbeat()
+    requester.close()
+    until(lambda: is_allowed(impostor.heartbeat))
+    with refused(Status.DENIED, "User:nobody lacks the permission read"):
+        secured.connect("replier").send("martlet_REPLY_TOPIC", properties={"REPLY_TO_CLIENT": impostor.id}, code=Code.REPLY_V2)
+
+
+def test_unauthenticated_connections_hold_up_no_large_requests(make_rocketmq):
+    broker = make_rocketmq(users_setting("alice"), "queued.max.request.bytes=1000000")
+    # The first request of a connection may be large.
+    producer = broker.connect("alice")
+    producer.send("orders", bytes(2_000_000))
+    strangers = [broker.connect() for _ in range(9)]
+    for stranger in strangers:
+        stranger.socket.sendall((8 << 20).to_bytes(4, "big") + bytes(5))
+    until(lambda: "too much input from unauthenticated" in broker.log.read_text())
+    assert producer.send("orders", bytes(200_000)).number("queueOffset") == 1
 
 
 def test_a_denial_does_not_reveal_whether_the_topic_exists(secured):

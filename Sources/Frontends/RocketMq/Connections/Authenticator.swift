@@ -15,7 +15,7 @@ import Security
 struct Authenticator: Sendable {
     private let secrets: [String: [UInt8]]
     /// An unsecured node ignores signatures, because the C++ client always sends one.
-    private let admitsAnonymous: Bool
+    let admitsAnonymous: Bool
     private let failureDelay: Duration
 
     init(_ node: NodeContext) {
@@ -42,7 +42,7 @@ struct Authenticator: Sendable {
             throw reject(
                 call, user: call.fields["AccessKey"], reason: "this broker requires signed requests; \(remedy)")
         }
-        call.session.identities.latest = call.principal
+        call.session.markAuthenticated(as: call.principal)
     }
 
     private func isSigned(_ request: RemotingFrame, by key: String) -> Bool {

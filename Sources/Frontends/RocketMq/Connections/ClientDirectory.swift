@@ -8,6 +8,7 @@ import Synchronization
 final class ClientDirectory: Sendable {
     struct Client: Equatable, Sendable {
         let connection: ConnectionId
+        let connectedAt: Instant
         let id: String
         let host: String
         let principal: Principal

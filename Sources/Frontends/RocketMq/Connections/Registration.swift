@@ -18,6 +18,8 @@ final class Registration {
     init(_ session: RemotingSession) { self.session = session }
 
     var clientId: String? { client?.id }
+    /// False only if a heartbeat has listed no consumer in clustering mode.
+    var mayShareQueues: Bool { client?.consumerGroups.values.contains(true) ?? true }
 
     func subscriptions(of group: GroupName) -> [String: Result<Subscription, Refusal>] { subscriptions[group] ?? [:] }
 
@@ -26,7 +28,8 @@ final class Registration {
         subscriptions = consumers.mapValues(\.subscriptions)
         update(
             ClientDirectory.Client(
-                connection: session.id, id: heartbeat.clientId, host: session.host, principal: principal,
+                connection: session.id, connectedAt: session.openedAt, id: heartbeat.clientId, host: session.host,
+                principal: principal,
                 producerGroups: Set(heartbeat.producerGroups), consumerGroups: consumers.mapValues { !$0.isBroadcast }))
         session.pulls.handleHeartbeat()
     }

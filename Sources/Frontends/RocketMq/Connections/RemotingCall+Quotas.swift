@@ -33,6 +33,13 @@ extension RemotingCall {
         session.pulls.pause(for: delay)
     }
 
+    /// For the requests other than pulls that return messages. Their clients do not wait long.
+    func requireFetchQuota() throws(Refusal) {
+        guard isLimited(.fetch), frontend.server.quotas.fetch.record(0, of: quotaClient, at: session.loop.now) > .zero
+        else { return }
+        throw Refusal(.unavailable, reason: "the client has exceeded its fetch quota")
+    }
+
     /// Runs `work`, and charges its time to the request quota, which is a percentage of one thread.
     func chargingTime(of work: () -> Void) {
         guard isLimited(.request) else { return work() }

@@ -28,6 +28,7 @@ final class RemotingSession: Session {
     private static let callBytes = 512
 
     let id: ConnectionId
+    let openedAt: Instant
     let connection: Connection
     let transport: any Transport
     let frontend: LoopRocketMq
@@ -41,6 +42,9 @@ final class RemotingSession: Session {
     private(set) lazy var commits = OffsetCommitter(frontend)
     var identities = ConnectionIdentities()
     private var frames: FrameAssembler
+    private var isAuthenticated: Bool
+    /// This connection's part of `UnverifiedInput`.
+    private var unverifiedBytes = 0
     /// Complete frames whose requests have not started.
     private var inbox: Deque<ByteSlice> = []
     private var callCount = 0
@@ -61,9 +65,11 @@ final class RemotingSession: Session {
         self.connection = connection
         self.frontend = frontend
         id = ConnectionId(loopIndex: frontend.loop.index, number: connection.number)
+        openedAt = frontend.loop.now
         transport = connection.transport
         frames = FrameAssembler(maxLength: RemotingFrame.maxBytes, buffers: frontend.loop.buffers)
         unsentMemory = MemoryGrant(frontend.node.memory, use: .deliveries)
+        isAuthenticated = frontend.server.authenticator.admitsAnonymous
         lastInput = frontend.loop.now
         frontend.sessions[id] = self
         frontend.server.clients.addConnection()
@@ -95,8 +101,24 @@ final class RemotingSession: Session {
         } catch {
             return fail("a frame is larger than \(RemotingFrame.maxBytes) bytes: \(error)")
         }
-        if frames.pendingFrameBytes > 0 { _ = connection.expect(frames.pendingFrameBytes) }
+        if isAuthenticated, frames.pendingFrameBytes > 0 { _ = connection.expect(frames.pendingFrameBytes) }
         resume()
+        if !isAuthenticated, !connection.isClosed { limitUnverifiedInput() }
+    }
+
+    private func limitUnverifiedInput() {
+        let waitingBytes = inbox.reduce(0) { $0 + $1.count + RemotingSession.callBytes }
+        guard waitingBytes <= UnverifiedInput.freeBytes,
+            frontend.server.unverifiedInput.resize(&unverifiedBytes, forFrameOf: frames.pendingFrameBytes)
+        else { return connection.close("too much input from unauthenticated RocketMQ clients") }
+    }
+
+    func markAuthenticated(as principal: Principal) {
+        identities.latest = principal
+        guard !isAuthenticated else { return }
+        isAuthenticated = true
+        _ = frontend.server.unverifiedInput.resize(&unverifiedBytes, forFrameOf: 0)
+        if frames.pendingFrameBytes > 0 { _ = connection.expect(frames.pendingFrameBytes) }
     }
 
     private var canStartRequest: Bool {
@@ -241,6 +263,7 @@ final class RemotingSession: Session {
         output = []
         outputBytes = 0
         unsentMemory.resize(to: 0)
+        _ = frontend.server.unverifiedInput.resize(&unverifiedBytes, forFrameOf: 0)
         for frame in exchange(&inbox, with: []) { connection.memory.release(frame.count + RemotingSession.callBytes) }
         pulls.expireAll()
         // The consumers that take over must find this one's offsets.

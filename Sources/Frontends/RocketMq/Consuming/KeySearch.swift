@@ -6,6 +6,7 @@
 import Acl
 import Basics
 import Bytes
+import ClusterImage
 import DataPath
 import Environment
 import Log
@@ -38,9 +39,12 @@ final class KeySearch {
     private let maxCount: Int
     private var cursors: Deque<Cursor> = []
     private var results: [DeliveredMessage] = []
+    /// Whether some records are only in tiered storage, or on a leader that the client cannot ask.
+    private var omitsRecords = false
 
     static func start(_ call: RemotingCall) throws(Refusal) {
         let search = try KeySearch(call)
+        try call.requireFetchQuota()
         guard call.frontend.runningQueryCount < maxSearchesPerLoop else {
             throw Refusal(.unavailable, reason: "the broker is running too many queries by key")
         }
@@ -61,7 +65,10 @@ final class KeySearch {
         for (_, replica) in found.replicas.sorted(by: { $0.key < $1.key }) where replica.leaderEpoch != nil {
             let end = replica.lastStableOffset
             cursors.append(Cursor(replica: replica, start: end, next: end, end: end))
+            if replica.log.localStartOffset > replica.log.startOffset { omitsRecords = true }
         }
+        let askedBrokers = Set(call.frontend.routes.brokers.map(\.id))
+        if !found.image.partitions.values.allSatisfy({ askedBrokers.contains($0.leader) }) { omitsRecords = true }
     }
 
     private var isComplete: Bool {
@@ -112,7 +119,7 @@ final class KeySearch {
         call.frontend.runningQueryCount -= 1
         guard !results.isEmpty else {
             if let failure { return call.refuse(failure) }
-            let scope = cursors.isEmpty ? "" : " among the newest ones; there was no time to search the rest"
+            let scope = cursors.isEmpty && !omitsRecords ? "" : " in the part that was searched; use martlet topic grep"
             return call.respond(.notFound, remark: "found no message with this key" + scope)
         }
         let body = DeliveredMessage.encode(results)

@@ -17,6 +17,7 @@ enum LookupHandler {
             named.map { [$0] }
             ?? call.view.byId.values.filter { position.matches($0.id) }.compactMap { WireTopic(stored: $0.name) }
             .filter(call.mayDescribe)
+        try call.requireFetchQuota()
         try call.lookUp(position, among: candidates) { source, record in
             let body = DeliveredMessage.encode([source.message(record)])
             call.chargeDelivered(body.count)

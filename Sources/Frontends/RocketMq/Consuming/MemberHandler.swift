@@ -17,6 +17,11 @@ enum MemberHandler {
     /// Registers the permitted groups, even if it refuses others.
     static func heartbeat(_ call: RemotingCall) throws(Refusal) {
         let heartbeat = try Heartbeat(call.request.body)
+        // Replies are addressed by client ID.
+        let namesakes = call.frontend.server.clients.clients(withId: heartbeat.clientId)
+        guard namesakes.allSatisfy({ $0.connection == call.session.id || $0.principal == call.principal }) else {
+            throw Refusal(.denied, reason: "another user is connected with this client ID")
+        }
         var consumers: [GroupName: Heartbeat.Consumer] = [:]
         var refusal: Refusal?
         for consumer in heartbeat.consumers {

@@ -41,19 +41,24 @@ final class OffsetCommitter {
         lastCleanup = frontend.loop.now
     }
 
-    func commitLater(_ offset: Int64, in partition: TopicIdPartition, group name: GroupName) {
-        add(offset, in: partition, group: name, delay: OffsetCommitter.lingerTime, completion: nil)
+    func commitLater(_ offset: Int64, in partition: TopicIdPartition, group name: GroupName) throws(Refusal) {
+        try add(offset, in: partition, group: name, delay: OffsetCommitter.lingerTime, completion: nil)
     }
 
     /// Without a completion, an offset that has just been stored is skipped.
-    func commit(_ offset: Int64, in partition: TopicIdPartition, group name: GroupName, completion: Completion?) {
-        add(offset, in: partition, group: name, delay: .zero, completion: completion)
+    func commit(_ offset: Int64, in partition: TopicIdPartition, group name: GroupName, completion: Completion?)
+        throws(Refusal)
+    {
+        try add(offset, in: partition, group: name, delay: .zero, completion: completion)
     }
 
     private func add(
         _ offset: Int64, in partition: TopicIdPartition, group name: GroupName, delay: Duration, completion: Completion?
-    ) {
+    ) throws(Refusal) {
         cleanUp()
+        guard groups[name] != nil || groups.count < Heartbeat.maxCount else {
+            throw Refusal(.unavailable, reason: "the connection is committing for \(Heartbeat.maxCount) other groups")
+        }
         let group = groups[name] ?? Group()
         groups[name] = group
         guard completion != nil || group.pending[partition] != nil || group.recent[partition] != offset else { return }
@@ -66,9 +71,8 @@ final class OffsetCommitter {
     func forget(_ partition: TopicIdPartition, group name: GroupName) { groups[name]?.recent[partition] = nil }
 
     private func cleanUp() {
-        guard frontend.loop.now - lastCleanup >= OffsetCommitter.memoryTime || groups.count > Heartbeat.maxCount else {
-            return
-        }
+        let interval = groups.count < Heartbeat.maxCount ? OffsetCommitter.memoryTime : OffsetCommitter.lingerTime
+        guard frontend.loop.now - lastCleanup >= interval else { return }
         lastCleanup = frontend.loop.now
         groups = groups.filter { !$0.value.pending.isEmpty || $0.value.inFlight != nil }
         for group in groups.values { group.recent = [:] }

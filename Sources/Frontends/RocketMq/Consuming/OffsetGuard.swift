@@ -1,6 +1,9 @@
-// Keeps a consumer from skipping its backlog while its committed offset is unavailable. The Java 4.x client takes any error
-// for "no offset", and the C++ client even a timeout. Both then ask for the end of the queue, and start there. So a query
-// that cannot be answered gets no response, and for a while its address cannot look up that queue's end.
+// Keeps a consumer from skipping its backlog when its offset query has failed. The Java 4.x client takes any error for "no
+// offset", and the C++ client even a timeout. Both then ask for the end of the queue, and start there. So a query that
+// cannot be answered gets no response, and for a while its address cannot look up that queue's end.
+//
+// A query can also fail without reaching this node: while the node was down or stalled, or on another node that has
+// failed. After those events, a consumer gets the end of a queue only if it has just been told that it has no offset.
 
 import Basics
 import Environment
@@ -8,58 +11,94 @@ import Synchronization
 
 /// Thread-safe, because the two requests may use different connections.
 final class OffsetGuard: Sendable {
-    fileprivate struct Key: Hashable {
+    struct Key: Hashable {
         let host: String
-        let topic: String
+        let topic: WireTopic
         let queue: Int32
     }
 
-    /// An offset query in progress. Owner: its event loop.
-    struct Query {
-        fileprivate let key: Key
-        fileprivate let timer: TimerToken
-        fileprivate let frontend: LoopRocketMq
-
-        func succeed() { frontend.loop.cancel(timer) }
-
-        func fail() {
-            frontend.loop.cancel(timer)
-            frontend.server.offsetGuard.doubt(key, at: frontend.loop.now)
-        }
+    enum Answer {
+        case offset, noOffset, failure
     }
 
     private struct State {
-        var ends: [Key: Instant] = [:]
-        /// When the table overflows, all queues are in doubt until then.
-        var overflowEnd = Instant(nanoseconds: .min)
+        var runningQueries: [Key: Int] = [:]
+        var doubtEnds: [Key: Instant] = [:]
+        /// Until then, any consumer may have had a failure that this node has not seen.
+        var blindEnd = Instant(nanoseconds: .min)
+        /// The queues that have been reported as having no offset since the last such event.
+        var withoutOffset: Set<Key> = []
+        /// When each event loop last ran `watchForStalls`.
+        var ticks: [Int: Instant] = [:]
+
+        mutating func doubtAll(until end: Instant) {
+            blindEnd = max(blindEnd, end)
+            withoutOffset = []
+        }
     }
 
     /// Shorter than the timeout of any client.
-    private static let slowQueryTime = Duration.seconds(2)
+    private static let slowTime = Duration.seconds(2)
+    private static let tickInterval = Duration.seconds(1)
+    /// Longer than a client takes from its query to its next request.
     private static let doubtTime = Duration.seconds(15)
+    private static let routeRefreshTime = Duration.seconds(30)
     private static let maxCount = 100_000
 
     private let state = Mutex(State())
 
-    /// A query that succeeds late ends no doubt, since its client may have timed out already.
-    func begin(_ queue: Int32, of topic: WireTopic, from host: String, on frontend: LoopRocketMq) -> Query {
-        let key = Key(host: host, topic: topic.storedName, queue: queue)
-        let timer = frontend.after(OffsetGuard.slowQueryTime) { self.doubt(key, at: frontend.loop.now) }
-        return Query(key: key, timer: timer, frontend: frontend)
-    }
+    // MARK: Queries
 
-    private func doubt(_ key: Key, at now: Instant) {
+    func beginQuery(_ key: Key) { state.withLock { $0.runningQueries[key, default: 0] += 1 } }
+
+    /// A late answer counts as a failure, since its client may have timed out.
+    func endQuery(_ key: Key, with answer: Answer, begunAt start: Instant, now: Instant) {
         state.withLock { state in
-            if state.ends.count >= OffsetGuard.maxCount {
-                state.overflowEnd = max(state.overflowEnd, state.ends.values.max() ?? now)
-                state.ends = [:]
+            state.runningQueries[key] = state.runningQueries[key].flatMap { $0 > 1 ? $0 - 1 : nil }
+            if answer == .failure || now - start >= OffsetGuard.slowTime {
+                if state.doubtEnds.count >= OffsetGuard.maxCount {
+                    state.doubtAll(until: state.doubtEnds.values.max() ?? now)
+                    state.doubtEnds = [:]
+                }
+                state.doubtEnds[key] = now + OffsetGuard.doubtTime
+            } else if answer == .noOffset, now < state.blindEnd, state.withoutOffset.count < OffsetGuard.maxCount {
+                state.withoutOffset.insert(key)
             }
-            state.ends[key] = now + OffsetGuard.doubtTime
         }
     }
 
-    func isInDoubt(_ queue: Int32, of topic: WireTopic, from host: String, at now: Instant) -> Bool {
-        let key = Key(host: host, topic: topic.storedName, queue: queue)
-        return state.withLock { now < max($0.overflowEnd, $0.ends[key] ?? now) }
+    /// `mayConsume` is false if the client is known to have no consumer that queries offsets.
+    func isInDoubt(_ key: Key, mayConsume: Bool, at now: Instant) -> Bool {
+        state.withLock { state in
+            guard state.runningQueries[key] == nil, now >= state.doubtEnds[key] ?? now else { return true }
+            // After a stall, requests can be read before the timers fire.
+            let isStalled = state.ticks.values.contains { OffsetGuard.isStalled(since: $0, at: now) }
+            return mayConsume && (isStalled || now < state.blindEnd && !state.withoutOffset.contains(key))
+        }
+    }
+
+    // MARK: Unseen failures
+
+    func handleRestart(at now: Instant) { state.withLock { $0.doubtAll(until: now + OffsetGuard.doubtTime) } }
+
+    /// The clients of a failed node turn to this one at their next route refresh.
+    func handleNodeFailure(at now: Instant) {
+        state.withLock { $0.doubtAll(until: now + OffsetGuard.routeRefreshTime + OffsetGuard.doubtTime) }
+    }
+
+    /// Call once on each event loop.
+    func watchForStalls(on frontend: LoopRocketMq) {
+        let now = frontend.loop.now
+        state.withLock { state in
+            guard let previous = state.ticks.updateValue(now, forKey: frontend.loop.index),
+                OffsetGuard.isStalled(since: previous, at: now)
+            else { return }
+            state.doubtAll(until: now + OffsetGuard.doubtTime)
+        }
+        frontend.after(OffsetGuard.tickInterval) { self.watchForStalls(on: frontend) }
+    }
+
+    private static func isStalled(since tick: Instant, at now: Instant) -> Bool {
+        now - tick >= tickInterval + slowTime
     }
 }

@@ -27,10 +27,10 @@ enum OffsetHandler {
             return call.respond()
         }
         guard call.request.kind == .oneWayRequest else {
-            return call.session.commits.commit(
+            return try call.session.commits.commit(
                 offset, in: partition, group: group, completion: call.then { call.respond() })
         }
-        call.session.commits.commit(offset, in: partition, group: group, completion: nil)
+        try call.session.commits.commit(offset, in: partition, group: group, completion: nil)
         call.respond()
     }
 
@@ -39,17 +39,20 @@ enum OffsetHandler {
         let group = try GroupName(try call.fields.text("consumerGroup"))
         let topic = try WireTopic(try call.fields.text("topic"))
         let queue: Int32 = try call.fields.integer("queueId")
-        let query = call.frontend.server.offsetGuard.begin(queue, of: topic, from: call.session.host, on: call.frontend)
+        let offsetGuard = call.frontend.server.offsetGuard
+        let key = OffsetGuard.Key(host: call.session.host, topic: topic, queue: queue)
+        let end = { offsetGuard.endQuery(key, with: $0, begunAt: call.arrivedAt, now: call.session.loop.now) }
+        offsetGuard.beginQuery(key)
         fetchOffset(of: group, topic: topic, queue: queue, for: call) { result in
             switch result {
-            case .success(let offset):
-                query.succeed()
-                guard let offset else {
-                    return call.respond(.notFound, remark: "the group has no offset for this queue")
-                }
+            case .success(nil):
+                end(.noOffset)
+                call.respond(.notFound, remark: "the group has no offset for this queue")
+            case .success(let offset?):
+                end(.offset)
                 call.respond(fields: ["offset": "\(offset)"])
             case .failure(let refusal):
-                query.fail()
+                end(.failure)
                 if refusal.code == .unavailable { call.abandon() } else { call.refuse(refusal) }
             }
         }
@@ -93,10 +96,11 @@ enum OffsetHandler {
         let queue: Int32 = try call.fields.integer("queueId")
         try call.require(.describe, on: topic)
         let isInDoubt = call.frontend.server.offsetGuard.isInDoubt(
-            queue, of: topic, from: call.session.host, at: call.session.loop.now)
-        guard !isInDoubt || call.code == .minOffset else {
+            OffsetGuard.Key(host: call.session.host, topic: topic, queue: queue),
+            mayConsume: call.session.registration.mayShareQueues, at: call.session.loop.now)
+        guard !isInDoubt && call.frontend.routes.hasJoined || call.code == .minOffset else {
             throw Refusal(
-                .unavailable, reason: "the client's query for the committed offset of this queue has just failed")
+                .unavailable, reason: "the client's query for the committed offset of this queue may just have failed")
         }
         // The upper boundary is the last message at or before the time.
         let isUpper = call.code == .offsetByTime && call.fields["boundaryType"] == "UPPER"

@@ -5,14 +5,20 @@
 
 import Basics
 import Environment
+import Listeners
 import Remoting
 
 final class PendingPulls {
     private static let maxCount = 4096
+    /// A waiting pull holds the request memory of its frame.
+    private static let maxBytes = 8 << 20
+    /// The limit while request memory is exhausted.
+    private static let guaranteedBytes = 256 << 10
     private static let maxConcurrentReads = 16
 
     private unowned let session: RemotingSession
     private var pulls = SortedDictionary<Int, Pull>()
+    private var byteCount = 0
     private var lastNumber = 0
     /// May list pulls that have expired since.
     private var queue: Deque<Pull> = []
@@ -29,13 +35,18 @@ final class PendingPulls {
             throw Refusal(
                 .unavailable, reason: "a connection may have at most \(PendingPulls.maxCount) pulls in progress")
         }
+        let limit = session.connection.memory.hasCapacity ? PendingPulls.maxBytes : PendingPulls.guaranteedBytes
+        guard byteCount + pull.byteCount <= limit else {
+            throw Refusal(.unavailable, reason: "the connection's pulls would hold more than \(limit) bytes")
+        }
+        byteCount += pull.byteCount
         lastNumber += 1
         pulls[lastNumber] = pull
         return lastNumber
     }
 
     func remove(_ number: Int) {
-        pulls[number] = nil
+        byteCount -= exchange(&pulls[number], with: nil)?.byteCount ?? 0
         while queue.first?.isQueued == false { queue.removeFirst() }
         if queue.count > 2 * PendingPulls.maxCount { queue.removeAll { !$0.isQueued } }
     }

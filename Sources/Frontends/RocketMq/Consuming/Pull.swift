@@ -26,7 +26,7 @@ final class Pull {
         case reading
         case awaitingHeartbeat(Refusal)
         case awaitingTopic(TopicCreator.Watch)
-        case awaitingRecords(Partition, Partition.WatchToken)
+        case awaitingRecords(RecordWatches.Watch)
         /// The leader was unavailable, or has nothing new and is another node.
         case delayed(TimerToken)
         case finished
@@ -65,9 +65,11 @@ final class Pull {
             let partition = try pull.topic.locate(queue: pull.request.partition, in: call.view)
         {
             let offset: Int64 = try call.fields.integer("commitOffset")
-            if offset >= 0 { call.session.commits.commitLater(offset, in: partition, group: pull.group) }
+            if offset >= 0 { try call.session.commits.commitLater(offset, in: partition, group: pull.group) }
         }
         pull.number = try call.session.pulls.add(pull)
+        // The user's other connections may have spent the quota.
+        call.chargeDelivered(0)
         pull.wake()
         pull.scheduleTimeout()
     }
@@ -90,6 +92,8 @@ final class Pull {
         waitDeadline = call.arrivedAt + .milliseconds(max(0, min(waitMs, Pull.maxWait.wholeMilliseconds)))
         retryDeadline = max(waitDeadline, call.retryDeadline)
     }
+
+    var byteCount: Int { call.byteCount }
 
     private var frontend: LoopRocketMq { call.frontend }
     private var now: Instant { frontend.loop.now }
@@ -114,7 +118,7 @@ final class Pull {
     private func enter(_ next: State) {
         switch exchange(&state, with: next) {
         case .awaitingTopic(let watch): frontend.topics.cancel(watch)
-        case .awaitingRecords(let replica, let token): replica.unwatch(token)
+        case .awaitingRecords(let watch): frontend.recordWatches.cancel(watch)
         case .delayed(let timer): frontend.loop.cancel(timer)
         case .queued, .reading, .awaitingHeartbeat, .finished: break
         }
@@ -212,10 +216,8 @@ final class Pull {
         guard let replica = try? frontend.context.ledReplica(request.partition, of: request.topicId) else {
             return enter(.delayed(frontend.after(Pull.forwardedEmptyDelay) { self.finish(.success(reply)) }))
         }
-        let pull = Confined(self, to: frontend.loop)
-        let notify: @Sendable () -> Void = { pull.confinement.post { pull.value.wake() } }
-        if let token = replica.watch(above: Offset(reply.highWatermark), notify: notify) {
-            enter(.awaitingRecords(replica, token))
+        if let watch = frontend.recordWatches.watch(replica, above: Offset(reply.highWatermark), action: wake) {
+            enter(.awaitingRecords(watch))
             lastReply = reply
         } else {
             enter(.delayed(frontend.after(.zero, action: wake)))

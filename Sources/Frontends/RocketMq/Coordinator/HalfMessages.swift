@@ -5,9 +5,8 @@
 //         ├───→ abandoned → appended to TRANS_CHECK_MAX_TIME_TOPIC
 //         └───→ rolled back
 //
-// Only the start and the end are stored. After a failover the producer is asked again, so a crash between the append and
-// the tombstone duplicates the message. Kafka's transactions do not fit here, because an undecided one blocks the readers
-// of its partitions.
+// The start, the commit and the end are stored. A crash between the append and the tombstone duplicates the message.
+// Kafka's transactions do not fit here, because an undecided one blocks the readers of its partitions.
 
 import Basics
 import Bytes
@@ -35,6 +34,7 @@ struct HalfMessages: Sendable {
         /// Nil until the record is committed.
         fileprivate(set) var offset: Offset?
         fileprivate(set) var phase = Phase.undecided
+        fileprivate(set) var hasCommitRecord = false
         /// How often a producer has been asked for the outcome.
         fileprivate(set) var checkCount = 0
         /// How often there was no producer to ask.
@@ -90,8 +90,10 @@ struct HalfMessages: Sendable {
     mutating func setOffset(_ offset: Offset, of id: Int64) { halves[id]?.offset = offset }
 
     mutating func commit(_ id: Int64, at now: Instant) {
+        guard halves[id] != nil else { return }
         halves[id]?.phase = .committed
-        startTask(id, at: now)
+        halves[id]?.hasCommitRecord = true
+        deadlines.set(id, instant: now)
     }
 
     mutating func retry(_ id: Int64, after outcome: Outcome, at now: Instant) {

@@ -32,6 +32,7 @@ struct RocketMqCoordinator: CoordinatorCore {
         switch record {
         case .lock(let key, let owner): locks.set(key, owner: owner, at: moment.now)
         case .half(let id, let value): halves.set(id, value: value, at: moment.now)
+        case .commit(let id, let isPending): if isPending { halves.commit(id, at: moment.now) }
         }
     }
 
@@ -128,7 +129,7 @@ struct RocketMqCoordinator: CoordinatorCore {
         var result = Result.responding(token, reply: ())
         guard halves[id]?.phase == .undecided else { return result }
         if isCommit {
-            halves.commit(id, at: moment.now)
+            emit(.commit(id: id, isPending: true), result: &result, moment: moment)
         } else {
             emit(.half(id: id, nil), result: &result, moment: moment)
         }
@@ -144,6 +145,9 @@ struct RocketMqCoordinator: CoordinatorCore {
         guard halves[task.id]?.phase == task.half.phase else { return result }
         if outcome == .appended {
             emit(.half(id: task.id, nil), result: &result, moment: moment)
+            if task.half.hasCommitRecord {
+                emit(.commit(id: task.id, isPending: false), result: &result, moment: moment)
+            }
         } else {
             halves.retry(task.id, after: outcome, at: moment.now)
         }

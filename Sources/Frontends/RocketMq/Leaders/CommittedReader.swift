@@ -27,11 +27,15 @@ final class CommittedReader {
     private static let unmapIntervalBytes = 128 << 10
     /// The groups that can read different parts of a partition without evicting each other's chunks.
     private static let maxChunksPerPartition = 8
+    /// A compressed batch can take far more memory than its read has reserved.
+    private static let maxLargeReads = 2
     private static let idleTime = Duration.seconds(2)
 
     private let context: LoopContext
     private var cache: [TopicIdPartition: [CachedChunk]] = [:]
     private let cacheMemory: MemoryGrant
+    private var largeReadCount = 0
+    private var waitingLargeReads: Deque<() -> Void> = []
     private lazy var evictionTimer = EarliestTimer(on: context.loop) { [weak self] in self?.evictIdleChunks() }
 
     init(_ context: LoopContext) {
@@ -93,11 +97,26 @@ final class CommittedReader {
                 context.memoryGrants.release(grant)
                 switch result {
                 case .success(let chunk): completion(.success(chunk))
-                case .failure(is RecordChunk.TooLarge):
-                    readOnPool(replica, from: offset, size: .large, completion: completion)
+                case .failure(is RecordChunk.TooLarge): readLarge(replica, from: offset, completion: completion)
                 case .failure(let error): completion(.failure(LeaderError(report(error, replica: replica))))
                 }
             }
+        }
+    }
+
+    private func readLarge(_ replica: Partition, from offset: Offset, completion: @escaping Completion<RecordChunk>) {
+        guard largeReadCount < CommittedReader.maxLargeReads else {
+            return waitingLargeReads.append { [self] in
+                // An earlier read may have cached the chunk.
+                if let chunk = readFromMemory(replica, from: offset) { return completion(.success(chunk)) }
+                readLarge(replica, from: offset, completion: completion)
+            }
+        }
+        largeReadCount += 1
+        readOnPool(replica, from: offset, size: .large) { [self] result in
+            largeReadCount -= 1
+            completion(result)
+            while largeReadCount < CommittedReader.maxLargeReads, let next = waitingLargeReads.popFirst() { next() }
         }
     }
 
@@ -140,7 +159,7 @@ final class CommittedReader {
     }
 
     private var maxCacheBytes: Int {
-        min(32 << 20, context.node.memory.limit(of: .reads) / 4) / context.node.environment.loops.count
+        min(256 << 20, context.node.memory.limit(of: .reads) / 4) / context.node.environment.loops.count
     }
 
     private func evictIdleChunks() {

@@ -83,6 +83,10 @@ extension RocketMqLookup: LeaderRequest {
         do {
             let replica = try frontend.context.ledReplica(partition, of: topicId)
             frontend.reader.firstRecord(in: replica, from: Offset(offset)) { result in
+                if case .success(let record?) = result, record.isTooLargeToDeliver {
+                    return completion(
+                        .failure(.refused(Refusal(.error, reason: "the record is too large for RocketMQ"))))
+                }
                 completion(result.map { record in RocketMqFound { $0.batch = record?.batch ?? .empty } })
             }
         } catch {
@@ -92,6 +96,10 @@ extension RocketMqLookup: LeaderRequest {
 }
 
 extension Record {
+    fileprivate var isTooLargeToDeliver: Bool {
+        (key?.count ?? 0) + (value?.count ?? 0) + headerBytes.count > RemotingFrame.maxBytes - 2048
+    }
+
     /// A batch that contains only this record.
     fileprivate var batch: ByteSlice {
         var builder = RecordBatchBuilder(baseOffset: offset)

@@ -9,14 +9,9 @@ enum MessageFilter: Sendable {
     case tags(Set<String>)
     case sql(Selector)
 
-    private static let maxTagListBytes = 32 << 10
-
     init(_ subscription: Subscription) throws(Refusal) {
         switch subscription.language {
         case .tags:
-            guard subscription.expression.utf8.count <= MessageFilter.maxTagListBytes else {
-                throw Refusal(.invalidFilter, reason: "the tags are longer than \(MessageFilter.maxTagListBytes) bytes")
-            }
             let tags = Set(subscription.expression.split(separator: "||").map(MessageFilter.trimmed)).subtracting([""])
             self = tags.isSubset(of: ["*"]) ? .all : .tags(tags)
         case .sql:

@@ -33,8 +33,12 @@ struct Routes {
     private var joinedAt = Instant.distantFuture
     /// The epochs of the brokers that have been in the routes for longer than this one.
     private var seniorEpochs: Set<Int64> = []
+    private let offsetGuard: OffsetGuard
 
-    init(_ context: LoopContext) { update(context) }
+    init(_ context: LoopContext, offsetGuard: OffsetGuard) {
+        self.offsetGuard = offsetGuard
+        update(context)
+    }
 
     mutating func update(_ context: LoopContext) {
         guard !context.node.configuration.rocketMqListeners.isEmpty else { return }
@@ -51,9 +55,17 @@ struct Routes {
             // The first heartbeat in a cluster creates this topic.
             let hasHadClients = context.view.topic(RocketMqTopic.state) != nil
             seniorEpochs = hasHadClients ? Set(previous.map(\.epoch)) : []
+            if hasHadClients { offsetGuard.handleRestart(at: joinedAt) }
+        }
+        // A broker that stops gracefully leaves the routes before it is fenced.
+        if previous.contains(where: { image.brokers[$0.id]?.isFenced ?? true }) {
+            offsetGuard.handleNodeFailure(at: context.loop.now)
         }
         seniorEpochs.formIntersection(brokers.map(\.epoch))
     }
+
+    /// Whether this node has been in the routes since it started.
+    var hasJoined: Bool { joinedAt != .distantFuture }
 
     /// Whether some clients may not have sent this node a heartbeat yet, while another node knows them.
     func isRejoining(at now: Instant, delay: Duration) -> Bool { !seniorEpochs.isEmpty && now < joinedAt + delay }

@@ -1,12 +1,14 @@
 // Passes the reply to a request message on to the waiting producer. Replies are not stored.
 
 import Acl
+import Authorization
 import Basics
 import Bytes
 import Environment
 import Listeners
 import MetadataService
 import Remoting
+import ReplicaManagement
 
 enum ReplyHandler {
     static func handle(_ call: RemotingCall) throws(Refusal) {
@@ -15,9 +17,10 @@ enum ReplyHandler {
         call.chargeSent(call.byteCount)
         let server = call.frontend.server
         let clientId = reply.properties["REPLY_TO_CLIENT"]?.string ?? ""
-        guard let requester = server.clients.clients(withId: clientId).last else {
-            throw Refusal(.error, reason: "the requester is not connected to this broker")
-        }
+        guard let requester = server.clients.clients(withId: clientId).max(by: { $0.connectedAt < $1.connectedAt })
+        else { throw Refusal(.error, reason: "the requester is not connected to this broker") }
+        try call.frontend.node.access?.client(requester.principal, host: requester.host, image: call.view.image)
+            .require(.read, on: .topic, named: Routes.replyTopic)
         let transport = call.session.transport
         let fields: RemotingFields = [
             "producerGroup": reply.producerGroup, "topic": reply.topic, "defaultTopic": WireTopic.template,

@@ -32,6 +32,7 @@ enum SendBackHandler {
             copy[Property.originalId] = copy[Property.originalId] ?? ByteSlice(id.utf8)
             if !source.topic.isRetries { copy[Property.retryTopic] = ByteSlice(source.topic.wireName.utf8) }
             call.charge(copy.byteCount)
+            call.chargeSent(copy.byteCount)
             store(copy, delay: delay, for: group, call: call)
         }
     }

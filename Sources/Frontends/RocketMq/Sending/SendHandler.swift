@@ -17,6 +17,8 @@ import ReplicaManagement
 struct SendHandler {
     /// Leaves room for the properties that the broker adds to a delivered or retried message.
     private static let maxPropertyBytes = MessageProperties.maxBytes - 512
+    /// Leaves room for the properties in the largest frame that consumers accept.
+    private static let maxBodyBytes = RemotingFrame.maxBytes - (64 << 10)
     /// A larger body is decompressed on the thread pool.
     private static let maxInlineBodyBytes = 256 << 10
 
@@ -66,15 +68,22 @@ struct SendHandler {
     private func decompress(
         for found: Result<TopicView, Refusal>, completion: @escaping (Result<(TopicView, ByteSlice), Refusal>) -> Void
     ) {
-        guard case .success(let view) = found, request.isCompressed else {
-            return completion(found.map { ($0, request.body) })
+        guard case .success(let view) = found else { return completion(found.map { ($0, request.body) }) }
+        let limit = min(view.configuration.maxMessageBytes, SendHandler.maxBodyBytes)
+        let tooLarge = { () -> Refusal in
+            Refusal(
+                .illegalMessage,
+                reason: "the uncompressed message is larger than \(limit) bytes; see max.message.bytes of \(view.name)")
         }
-        let limit = min(view.configuration.maxMessageBytes, RemotingFrame.maxBytes)
+        guard request.isCompressed else {
+            return completion(request.body.count <= limit ? .success((view, request.body)) : .failure(tooLarge()))
+        }
         let finish = { (result: Result<ByteSlice?, Refusal>) in
             completion(
                 result.flatMap { body in
-                    guard let body else { return .failure(SendHandler.tooLarge(for: view)) }
+                    guard let body else { return .failure(tooLarge()) }
                     call.charge(body.count)
+                    call.chargeSent(max(0, body.count - request.body.count))
                     return .success((view, body))
                 })
         }
@@ -93,15 +102,6 @@ struct SendHandler {
                 context.memoryGrants.release(grant)
             }
         }
-    }
-
-    private static func tooLarge(for topic: TopicView) -> Refusal {
-        Refusal(
-            .illegalMessage,
-            reason: """
-                the decompressed message is larger than \(min(topic.configuration.maxMessageBytes, RemotingFrame.maxBytes)) \
-                bytes; see max.message.bytes of the topic \(topic.name)
-                """)
     }
 
     private func store(_ messages: [SendRequest.Message], in view: TopicView) throws(Refusal) {
