@@ -21,7 +21,8 @@ TERMS = {
     "Docs/guides/migrate-from-kafka.md": "migration, MirrorMaker",
     "Docs/guides/migrate-from-hosted-kafka.md": "MSK, Confluent Cloud, Redpanda, ZooKeeper",
     "Docs/guides/migrate-from-activemq.md": "JMS, OpenWire, Spring, durable subscription, virtual topic, message group, XA",
-    "Docs/guides/migrate-from-rocketmq.md": "Remoting, name server, gRPC, tag, SQL filter, retry level, ordered message, delayed message, broadcasting",
+    "Docs/guides/migrate-from-rocketmq.md":
+        "Remoting, name server, gRPC, tag, SQL filter, retry level, ordered message, delayed message, broadcasting",
     "Docs/guides/integrations.md": "ecosystem, schema registry, Kafka Connect",
     "Docs/operations/production-checklist.md": "sizing, ports, hardening, file descriptor",
     "Docs/operations/cluster.md": "rolling restart, graceful, maintenance, decommission, reassignment",
