@@ -39,7 +39,8 @@ private func check(_ send: SendRequest) {
     for message in messages where message.properties.bytes.count < MessageProperties.maxBytes {
         var builder = MessageProperties.Builder(capacity: 0)
         for (name, value) in message.properties { builder.add(name, value: value) }
-        precondition(builder.finish().elementsEqual(message.properties, by: ==), "properties survive a round trip")
+        let rebuilt = builder.finish()
+        precondition(rebuilt.elementsEqual(message.properties, by: ==), "properties survive a round trip")
     }
 }
 
