@@ -2,7 +2,7 @@
 
 ROCKETMQ is a shell command that starts a name server with the file $NAMESRV_CONFIG and a broker with $BROKER_CONFIG:
 
-    ROCKETMQ='bin/mqnamesrv -c $NAMESRV_CONFIG & bin/mqbroker -c $BROKER_CONFIG'
+    ROCKETMQ='mqnamesrv -c $NAMESRV_CONFIG & mqbroker -c $BROKER_CONFIG'
 
 Only RocketMQ's broker process is measured, not its name server. RocketMQ listens on all interfaces.
 The brokers stay up, and take turns in each round. SCALE=0.1 shrinks the durations and the fixed rate for a smoke test.
