@@ -24,9 +24,15 @@ def day_ago():
 
 
 def batches(broker, topic, partition=0):
-    """Returns the record batches in a partition's files."""
-    files = sorted((broker.directory / f"{topic}-{partition}").glob("*.log"))
-    return [batch for file in files for batch in data_files.read_log(file.read_bytes())]
+    """Returns the record batches in a partition's files. Waits while the broker is in the middle of writing one."""
+    deadline = time.monotonic() + 30
+    while True:
+        files = sorted((broker.directory / f"{topic}-{partition}").glob("*.log"))
+        try:
+            return [batch for file in files for batch in data_files.read_log(file.read_bytes())]
+        except data_files.Damaged as damage:
+            if str(damage) != "cut short" or time.monotonic() > deadline:
+                raise
 
 
 def write_transaction(cluster, topic, values, outcome):
