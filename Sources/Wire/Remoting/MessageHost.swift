@@ -25,7 +25,7 @@ package struct MessageHost: Equatable, Sendable {
     private init(address: [UInt8], port: UInt16) {
         var writer = ByteWriter(capacity: 20)
         writer.write(address)
-        writer.writeInteger(UInt32(port))
+        writer.writeInteger(UInt32(clamping: port))
         bytes = writer.finishSlice()
     }
 

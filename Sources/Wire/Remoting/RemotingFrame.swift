@@ -81,7 +81,7 @@ package struct RemotingFrame: Equatable, Sendable {
         case .binary: writeBinary(to: &writer)
         }
         writer.patch(Int32(clamping: writer.count - 4 + body.count), at: 0)
-        writer.patch(UInt32(encoding.rawValue) << 24 | UInt32(truncatingIfNeeded: writer.count - 8), at: 4)
+        writer.patch(UInt32(clamping: encoding.rawValue) << 24 | UInt32(truncatingIfNeeded: writer.count - 8), at: 4)
         writer.splice(body)
         return writer.finish()
     }
@@ -152,7 +152,7 @@ package struct RemotingFrame: Equatable, Sendable {
 
     private mutating func readBinary(_ header: ByteSlice) throws(DecodeError) {
         var reader = ByteReader(header)
-        code = Int32(try reader.readInteger(Int16.self, "code"))
+        code = Int32(clamping: try reader.readInteger(Int16.self, "code"))
         try reader.skip(1, field: "language")
         version = try reader.readInteger(Int16.self, "version")
         opaque = try reader.readInteger(Int32.self, "opaque")

@@ -17,7 +17,11 @@ import Testing
             .map(Self.cells)
         let header = try #require(rows.first)
         var promised: Set<String> = []
+        var section = ""
         for row in rows {
+            if row[0].hasPrefix("**") { section = row[0] }
+            // These acknowledgements wait for the same writes as those above. The `combined` scenario checks them.
+            guard section != "**RocketMQ clients**" else { continue }
             for (column, cell) in zip(header, row) where cell.hasPrefix("Yes") {
                 promised.insert("\(row[0]): \(column)")
             }

@@ -63,10 +63,11 @@ import Testing
     @Test func `a feature is blocked by nodes below its level`() {
         let level3: [ClusterFeature] = [.objectStorage, .streamsGroups, .balance]
         let level4: [ClusterFeature] = [.queueRecovery, .bucketWriters]
-        let level8: [ClusterFeature] = [.atomicCommits, .jmsScheduler]
+        let level8: [ClusterFeature] = [.atomicCommits, .jmsScheduler, .rocketMq]
         let level7 = [.commitChecks, .mirrorGaps] + level8
         let level6 = [.mirrors, .selectors, .amqpSelectors] + level7
         let level5 = [.largeQueues] + level6
+        #expect(blockedFeatures(image([1: 9, 2: 8])).confirmed.map(\.feature) == [.rocketMq])
         #expect(blockedFeatures(image([1: 8, 2: 7])).confirmed.map(\.feature) == level8)
         #expect(blockedFeatures(image([1: 7, 2: 6])).confirmed.map(\.feature) == level7)
         #expect(blockedFeatures(image([1: 6, 2: 5])).confirmed.map(\.feature) == level6)
@@ -89,7 +90,7 @@ import Testing
         let withoutKafkaVoters = blockedFeatures(mixed, voters: [1], [2: .kafka, 7: .kafka])
         #expect(
             withoutKafkaVoters.confirmed.map(\.feature) == [
-                .delaysAndIds, .objectStorage, .balance, .mirrors, .selectors, .atomicCommits,
+                .delaysAndIds, .objectStorage, .balance, .mirrors, .selectors, .atomicCommits, .rocketMq,
             ]
                 && withoutKafkaVoters[.delaysAndIds]?.kafkaBrokers == [NodeId(2)])
     }
