@@ -246,6 +246,17 @@ def test_an_unanswered_offset_query_keeps_its_client_from_jumping_to_the_end(clu
     assert client.committed(group, name) == 1
 
 
+@pytest.mark.release
+def test_after_a_node_fails_its_consumers_cannot_jump_to_the_end_on_another(cluster, group):
+    survivor, failed = cluster.node(1), cluster.node(3)
+    queue = {"topic": cluster.topic_on(survivor), "queueId": 0}
+    client = cluster.connect(survivor).heartbeat(consumer(group))
+    until(lambda: client.call(Code.MAX_OFFSET, queue).code == Status.SUCCESS, 120)
+    failed.kill()
+    until(lambda: cluster.rocketmq_address(failed) not in cluster.addresses(survivor).values())
+    until(lambda: "have failed" in client.call(Code.MAX_OFFSET, queue).remark)
+
+
 def test_a_commit_is_kept_while_its_topic_is_offline_and_its_coordinator_restarts(cluster, group):
     home, leader = cluster.node(1), cluster.node(3)
     name, admin = unique("topic"), cluster.admin()

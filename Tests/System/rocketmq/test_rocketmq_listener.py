@@ -236,6 +236,32 @@ def test_the_memory_of_waiting_pulls_is_limited(client, topic):
     assert "would hold more than" in client.response(pulls[-1]).remark and client.is_pending(pulls[0])
 
 
+@pytest.mark.release
+def test_a_connection_waits_while_it_has_a_mebibyte_of_unanswered_requests(make_rocketmq):
+    # One broker cannot create this offsets topic, so commits stay unanswered until they time out.
+    client = make_rocketmq("offsets.topic.replication.factor=3").connect()
+    fields = {"consumerGroup": "billing", "topic": client.create_topic("orders"), "queueId": 0, "commitOffset": 1}
+    first = client.start(Code.COMMIT_OFFSET, fields, bytes(600_000))
+    assert client.is_pending(first)
+    client.start(Code.COMMIT_OFFSET, fields, bytes(600_000))
+    assert not client.is_pending(first)
+
+
+def test_read_ahead_is_charged_to_the_memory_budget_and_evicted_when_idle(rocketmq, client, topic):
+    def reserved_bytes():
+        metrics = send_request(admin_port(rocketmq), "/metrics")[2].decode()
+        return float(re.search(r'^martlet_memory_reserved_bytes\{[^}]*use="reads"[^}]*\} (\S+)', metrics, re.M)[1])
+
+    client.send_batch(topic, [bytes(10_000)] * 100)
+    until(lambda: client.pull(topic, maxMsgNums=1) and reserved_bytes() >= 1_000_000)
+    until(lambda: reserved_bytes() == 0)
+
+
+def test_a_query_by_key_returns_at_most_64_messages(client, topic):
+    client.send_batch(topic, [b"m"] * 70, {"KEYS": "k"})
+    assert len(until(lambda: client.request(Code.QUERY_BY_KEY, {"topic": topic, "key": "k", "maxNum": 1000}).messages)) == 64
+
+
 def test_the_filters_of_a_heartbeat_are_limited(client, group):
     with refused(Status.ERROR, "may have 1048576 bytes"):
         client.heartbeat(consumer(group, *(subscription(f"topic{number}", "t" * 30_000) for number in range(40))))
