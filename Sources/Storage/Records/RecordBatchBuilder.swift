@@ -8,6 +8,8 @@ package import Bytes
 
 /// Encodes one batch.
 package struct RecordBatchBuilder: ~Copyable {
+    private static let blankHeader = [UInt8](repeating: 0, count: BatchHeader.size)
+
     package let baseOffset: Offset
     package var leaderEpoch = LeaderEpoch.none
     package var producerId: Int64 = -1
@@ -21,16 +23,18 @@ package struct RecordBatchBuilder: ~Copyable {
     package private(set) var recordCount: Int32 = 0
     private var baseTimestamp: Timestamp?
     private var maxTimestamp = Timestamp.none
+    /// Starts with space for the header.
     private var records: ByteWriter
 
     /// Creates a builder for records starting at `baseOffset`, preallocating `capacity` bytes for them.
     package init(baseOffset: Offset = .zero, capacity: Int = 1024) {
         self.baseOffset = baseOffset
-        records = ByteWriter(capacity: capacity)
+        records = ByteWriter(capacity: BatchHeader.size + capacity)
+        records.write(RecordBatchBuilder.blankHeader)
     }
 
     /// The size of the batch so far, without compression.
-    package var byteCount: Int { BatchHeader.size + records.count }
+    package var byteCount: Int { records.count }
 
     /// Returns an upper bound on the encoded size of a record. The 36 bytes are the attributes byte, a 10-byte varlong
     /// and five 5-byte varints. Each header adds two varints.
@@ -100,25 +104,40 @@ package struct RecordBatchBuilder: ~Copyable {
         if isTransactional { attributes |= 16 }
         if isControl { attributes |= 32 }
         let lastDelta = lastOffsetDelta ?? max(recordCount - 1, 0)
-        let payload = try compression.compress(records.finishSlice(), level: level)
-        var writer = ByteWriter(capacity: BatchHeader.size + payload.count)
-        writer.writeInteger(baseOffset.rawValue)
-        writer.writeInteger(try BatchHeader.length(of: payload))
-        writer.writeInteger(leaderEpoch.rawValue)
-        writer.writeInteger(BatchHeader.currentMagic)
-        writer.writeInteger(UInt32(0))
-        writer.writeInteger(attributes)
-        writer.writeInteger(lastDelta)
-        writer.writeInteger((baseTimestamp ?? .none).milliseconds)
-        writer.writeInteger(maxTimestamp.milliseconds)
-        writer.writeInteger(producerId)
-        writer.writeInteger(producerEpoch)
-        writer.writeInteger(baseSequence)
-        writer.writeInteger(recordCount)
-        writer.write(payload)
-        let batch = writer.finishSlice()
+        let batch = try RecordBatchBuilder.pack(records.finishSlice(), with: compression, level: level)
+        var position = 0
+        func write(_ field: some FixedWidthInteger & BitwiseCopyable) {
+            batch.patch(field, at: position)
+            position += field.bitWidth / 8
+        }
+        write(baseOffset.rawValue)
+        write(try BatchHeader.length(of: batch.dropFirst(BatchHeader.size)))
+        write(leaderEpoch.rawValue)
+        write(BatchHeader.currentMagic)
+        write(UInt32(0))
+        write(attributes)
+        write(lastDelta)
+        write((baseTimestamp ?? .none).milliseconds)
+        write(maxTimestamp.milliseconds)
+        write(producerId)
+        write(producerEpoch)
+        write(baseSequence)
+        write(recordCount)
         batch.patch(batch.dropFirst(21).crc32c(), at: 17)
         return batch
+    }
+
+    /// An uncompressed batch stays in its block, so that a large message is not in memory twice. It is copied only if
+    /// it would retain much unused capacity, which its holder does not count.
+    private static func pack(
+        _ batch: ByteSlice, with compression: CompressionType, level: Int?
+    ) throws(CompressionError) -> ByteSlice {
+        guard compression != .none else { return batch.count < batch.memory.capacity / 8 * 7 ? batch.copied() : batch }
+        let payload = try compression.compress(batch.dropFirst(BatchHeader.size), level: level)
+        var writer = ByteWriter(capacity: BatchHeader.size + payload.count)
+        writer.write(blankHeader)
+        writer.write(payload)
+        return writer.finishSlice()
     }
 }
 

@@ -82,6 +82,23 @@ def test_large_delayed_messages_reach_a_wide_fanout_in_bounded_memory(make_amqp)
     assert [count(channel, queue) for queue in queues] == [3] * 16
 
 
+def test_the_largest_delayed_message_is_in_memory_at_most_three_times(make_amqp):
+    """The release, the batch for one queue and one queue's read of its head each need a copy."""
+    size = 16_000_000
+    node = make_amqp(budget(16 << 20), "martlet.threads=4")
+    channel = connect(node).channel()
+    channel.confirm_delivery()
+    delayed_exchange(channel, "later")
+    queues = [declare(channel, f"q{number}") for number in range(8)]
+    for queue in queues:
+        channel.queue_bind(queue, "later")
+    before = node.resident_kib("RssAnon")
+    publish_delayed(channel, "later", bytes(size))
+    until(lambda: waiting(node) == [], 120)
+    assert (node.resident_kib("VmHWM") - node.resident_kib("RssFile") - before) * 1024 / size < 3.6
+    assert [count(channel, queue) for queue in queues] == [1] * 8
+
+
 def test_delayed_messages_are_routed_once_and_in_order_with_a_tiny_budget(make_amqp):
     channel = connect(make_amqp(budget(1 << 20))).channel()
     delayed_exchange(channel, "later", "direct")

@@ -284,7 +284,7 @@ final class QueueLog {
         let cache = engine.leaders.readCache
         isAwaitingMemory = true
         defer { if isAwaitingMemory { engine.leaders.markDue(queue.id) } }
-        cache.beginRead(size) { [self, log = replica.log] in
+        cache.beginRead(size, of: queue.id) { [self, log = replica.log] in
             isAwaitingMemory = false
             engine.context.runOnPool(for: .reads) {
                 Result {

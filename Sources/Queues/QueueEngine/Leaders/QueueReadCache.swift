@@ -43,9 +43,13 @@ final class QueueReadCache {
             if logs.isEmpty { engine.after(.seconds(1), action: evictUnused) }
             logs.append(log)
         }
+        evictExcess(except: log.queue.id)
+    }
+
+    private func evictExcess(except queueId: Uuid) {
         for _ in 0..<logs.count {
             guard cachedBytes > maxBytes, let oldest = logs.popFirst() else { return }
-            if oldest !== log { oldest.evictAll() }
+            if oldest.queue.id != queueId { oldest.evictAll() }
             logs.append(oldest)
         }
     }
@@ -61,9 +65,22 @@ final class QueueReadCache {
     }
 
     /// Runs `start` when memory is available. `finishRead` must follow.
-    func beginRead(_ size: ReadSize, start: @escaping () -> Void) {
-        waitingReads[size, default: []].append(start)
+    func beginRead(_ size: ReadSize, of queueId: Uuid, start: @escaping () -> Void) {
+        waitingReads[size, default: []].append { [self] in
+            if size == .large { makeRoom(forLargeReadOf: queueId, then: start) } else { start() }
+        }
         startReads(size)
+    }
+
+    /// Every loop may keep one log's huge chunks beyond its limit. When memory is short, they must go before the next
+    /// huge chunk is read, or the excess would grow with the number of loops.
+    private func makeRoom(forLargeReadOf queueId: Uuid, then start: @escaping () -> Void) {
+        let otherBytes = memory.usedBytes(of: .reads) - ReadSize.large.rawValue
+        guard otherBytes > memory.limit(of: .reads) / 2 else { return start() }
+        // The previous read's completion holds its chunk until it returns.
+        engine.after(.zero) { [engine] in
+            engine.gatherFromAllLoops({ $0.leaders.readCache.evictExcess(except: queueId) }) { _ in start() }
+        }
     }
 
     func finishRead(_ size: ReadSize) {
