@@ -32,7 +32,7 @@ enum BrokerCommand {
 
     @Sendable static func run(_ arguments: Arguments) throws -> Int32 {
         Process.logCrashes(version: programVersion)
-        Process.mapLargeBlocks()
+        Process.configureAllocator()
         let (options, configured, logger) = try BrokerLogging.start(arguments)
         let (node, definitions) = try loadDefinitions(of: configured, logger: logger)
         let threads = node[BrokerKeys.threads]

@@ -82,8 +82,14 @@ package enum Process {
     /// in from the page cache.
     package static func releaseCodePages() { martlet_give_back_code() }
 
-    /// Configures malloc to return large allocations to the OS as soon as they are freed. Call before starting threads.
-    package static func mapLargeBlocks() { martlet_map_large_blocks() }
+    /// Configures malloc to retain little freed memory. Call before starting threads.
+    package static func configureAllocator() {
+        martlet_map_large_blocks()
+        // Each arena retains a few MiB that other arenas cannot use. By default there are eight for each of the host's
+        // processors, however small the container is.
+        let affordableArenas = max(2, MemoryLimit.current / (128 << 20))
+        martlet_limit_arenas(Int32(clamping: min(affordableArenas, 8 * ProcessorLimit.current)))
+    }
 
     /// Installs handlers that log a failed precondition, invalid memory access or abort before the process dies. Call
     /// before starting threads.

@@ -3,12 +3,17 @@
 #include <fcntl.h>
 #include <malloc.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 void martlet_map_large_blocks(void) {
     // By default, glibc raises the mmap threshold whenever a large block is freed, up to 32 MiB.
     mallopt(M_MMAP_THRESHOLD, 256 << 10);
     mallopt(M_TRIM_THRESHOLD, 2 << 20);
+}
+
+void martlet_limit_arenas(int count) {
+    if (!getenv("MALLOC_ARENA_MAX")) mallopt(M_ARENA_MAX, count);
 }
 
 /// Returns the resident anonymous (not file-backed) memory in bytes, or 0 if unknown.

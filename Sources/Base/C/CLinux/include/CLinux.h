@@ -41,6 +41,9 @@ void martlet_use_crash_stack(void);
 /// soon as they are freed and do not fragment the heap.
 void martlet_map_large_blocks(void);
 
+/// Limits the number of heaps among which malloc divides the threads, unless the operator has set MALLOC_ARENA_MAX.
+void martlet_limit_arenas(int count);
+
 /// Releases free heap pages to the OS if they exceed `kept` bytes. Returns 1 if any memory was released.
 int martlet_return_freed_memory(size_t kept);
 
