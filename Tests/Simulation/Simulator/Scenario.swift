@@ -38,6 +38,7 @@ package struct Scenario: Sendable {
         Scenario("transactions", standard: 2, full: 20, run: ClusterScenario.runWithTransactions),
         Scenario("guarantees", standard: 2, full: 24, run: GuaranteeScenario.run),
         Scenario("absent-replica", standard: 1, full: 4, run: GuaranteeScenario.runWithAbsentReplica),
+        Scenario("registrations", standard: 1, full: 4, run: GuaranteeScenario.runRegistrations),
         Scenario("controller", standard: 3, full: 40, run: ControllerScenario.run),
         Scenario("shares", standard: 10, full: 400, run: ShareScenario.run),
         Scenario("share-states", standard: 5, full: 100, run: ShareStates.run),

@@ -6,6 +6,7 @@
 // restarted once more.
 
 import Basics
+import KafkaProtocol
 import MetadataService
 
 package final class GuaranteeScenario {
@@ -36,10 +37,23 @@ package final class GuaranteeScenario {
 
     /// Keeps the only complete replica away for longer than any timeout, which random failures rarely do.
     package static func runWithAbsentReplica(seed: UInt64) -> ProduceAndFetch.SimulationOutcome {
-        // These seeds have dedicated controllers, so the quorum outlives the brokers.
-        let scenario = GuaranteeScenario(seed: seed / 2 &* 4 &+ seed % 2)
+        let scenario = withDedicatedControllers(seed: seed)
         if scenario.startCluster() { scenario.loseLastLeader() }
         return scenario.outcome
+    }
+
+    /// Goes through the rare cases in which safety depends on a broker's registration.
+    package static func runRegistrations(seed: UInt64) -> ProduceAndFetch.SimulationOutcome {
+        let scenario = withDedicatedControllers(seed: seed)
+        guard scenario.startCluster() else { return scenario.outcome }
+        scenario.returnFirstAfterPowerLoss()
+        scenario.unregisterRunningBroker()
+        return scenario.outcome
+    }
+
+    /// With dedicated controllers, the quorum outlives the brokers.
+    private static func withDedicatedControllers(seed: UInt64) -> GuaranteeScenario {
+        GuaranteeScenario(seed: seed / 2 &* 4 &+ seed % 2)
     }
 
     private var outcome: ProduceAndFetch.SimulationOutcome {
@@ -56,9 +70,8 @@ package final class GuaranteeScenario {
         return areCreated
     }
 
-    private func loseLastLeader() {
-        let brokers = shuffled(cluster.brokers)
-        let (leader, complete, stale) = (brokers[0], brokers[1], brokers[2])
+    /// Stops `stale` between two acknowledged writes.
+    private func leaveBehind(_ stale: Machine) {
         guard simulator.eventually({ clients.write(.acksAll) }), cluster.recover(from: "writes") else {
             return cluster.recordViolation("a healthy cluster does not acknowledge a record")
         }
@@ -66,6 +79,12 @@ package final class GuaranteeScenario {
         guard simulator.eventually({ clients.write(.acksAll) }) else {
             return cluster.recordViolation("two brokers do not acknowledge a record")
         }
+    }
+
+    private func loseLastLeader() {
+        let brokers = shuffled(cluster.brokers)
+        let (leader, complete, stale) = (brokers[0], brokers[1], brokers[2])
+        leaveBehind(stale)
         for machine in [complete, leader] {
             machine.kill(power: false)
             simulator.pass(seconds: 15)
@@ -109,6 +128,35 @@ package final class GuaranteeScenario {
     }
 
     private func writeAll() { for guarantee in shuffled(Guarantee.allCases) { clients.write(guarantee) } }
+
+    // MARK: Registrations
+
+    /// The last in-sync replica loses its unsynced records, and must wait for the replica that has them.
+    private func returnFirstAfterPowerLoss() {
+        let brokers = shuffled(cluster.brokers)
+        let (leader, complete, stale) = (brokers[0], brokers[1], brokers[2])
+        leaveBehind(stale)
+        complete.stop()
+        leader.kill(power: true)
+        for machine in [leader, stale] { start(machine) }
+        simulator.pass(seconds: 15)
+        // The broker would also refuse to lead, which would hide a wrong election from the clients.
+        if cluster.leader(of: TopicPartition("plain", 0)) === leader {
+            cluster.recordViolation("\(leader.name) is elected after a power loss, while \(complete.name) is eligible")
+        }
+        start(complete)
+        clients.excuseLosses(by: .powerLossOnOne)
+        if cluster.recover(from: "a power loss") { clients.verify(after: "a power loss") }
+    }
+
+    /// The broker registers again, and can rejoin the ISRs only with its new epoch.
+    private func unregisterRunningBroker() {
+        let brokers = shuffled(cluster.brokers)
+        let request = UnregisterBrokerRequest { $0.brokerId = cluster.node(of: brokers[0]).id }
+        guard simulator.eventually({ cluster.send(request, version: 0, to: brokers[1])?.errorCode.isError == false })
+        else { return cluster.recordViolation("\(brokers[0].name) cannot be unregistered") }
+        if cluster.recover(from: "an unregistration") { clients.verify(after: "an unregistration") }
+    }
 
     // MARK: Failures
 

@@ -5,6 +5,7 @@
 // - O2: A stable offset fetch returns no offset that the transaction may still change (KIP-447).
 // - O3: The transaction ends by its timeout. Read-committed consumers then proceed, and the group has the correct
 //   offset.
+// - O4: A batch whose verification is overtaken by the transaction's marker cannot start another transaction.
 
 import Basics
 import Broker
@@ -52,6 +53,11 @@ package final class OpenTransaction {
         }
         if produce(to: 1) { violations.append("O1 a partition that was not added takes a record of the transaction") }
         let early = stableOffset()
+        let unwrittenLog = machine.broker?.partitions.first { $0.id == TopicPartition(OpenTransaction.topic, 2) }?.log
+        guard let unwrittenLog,
+            case .needsCoordinator(let permit) = unwrittenLog.admitTransaction(
+                of: producer.id, epoch: producer.epoch, sequence: 0, isTransactionV2: false)
+        else { return violations.append("O4 a transaction's first batch needs no verification") }
         let end = End.allCases[simulator.number(in: 0...End.allCases.count - 1)]
         simulator.addTrace("\(end) of the transaction")
         if end != .silence, !finish(isCommitted: end == .commit) {
@@ -67,6 +73,9 @@ package final class OpenTransaction {
         }
         if !eventually({ stableOffset() == expected }) {
             violations.append("O3 the group is not at \(expected) after the \(end)")
+        }
+        if !eventually({ unwrittenLog.appendDecision(on: firstBatch(), from: .producer(permit: permit)) != .append }) {
+            violations.append("O4 a late batch is accepted after the \(end)")
         }
     }
 
@@ -112,11 +121,11 @@ package final class OpenTransaction {
         return last == ErrorCode.none
     }
 
-    /// Creates the topics, and begins a transaction in partition 0.
+    /// Creates the topics, and begins a transaction in partitions 0 and 2.
     private func begin() -> Bool {
         let topic = CreateTopicsRequest.CreatableTopic {
             $0.name = OpenTransaction.topic
-            $0.numPartitions = 2
+            $0.numPartitions = 3
             $0.replicationFactor = 1
         }
         guard succeeds(CreateTopicsRequest { $0.topics = [topic] }, version: 7, code: { $0.topics.first?.errorCode })
@@ -148,7 +157,7 @@ package final class OpenTransaction {
             $0.v3AndBelowTopics = [
                 AddPartitionsToTxnRequest.AddPartitionsToTxnTopic {
                     $0.name = topic.name
-                    $0.partitions = [0]
+                    $0.partitions = [0, 2]
                 }
             ]
         }
@@ -158,17 +167,20 @@ package final class OpenTransaction {
             }
     }
 
-    private func produce(to partition: Int32) -> Bool {
+    private func firstBatch() -> RecordBatch {
         var builder = RecordBatchBuilder()
         builder.isTransactional = true
         builder.producerId = producer.id
         builder.producerEpoch = producer.epoch
         builder.baseSequence = 0
         builder.append(timestamp: VirtualClock(simulator: simulator).wallClock, key: nil, value: ByteSlice([1]))
-        guard let bytes = try? builder.finish() else { preconditionFailure("a short batch that cannot be encoded") }
+        return builder.finishUncompressed()
+    }
+
+    private func produce(to partition: Int32) -> Bool {
         let data = ProduceRequest.PartitionProduceData {
             $0.index = partition
-            $0.records = .bytes(bytes)
+            $0.records = .bytes(firstBatch().bytes)
         }
         let request = ProduceRequest {
             $0.transactionalId = OpenTransaction.id
