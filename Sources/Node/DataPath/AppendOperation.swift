@@ -64,6 +64,8 @@ package final class AppendOperation {
     /// Headers of the batches whose delayed records have been stored, by index in `parts`. A full queue or disk must no
     /// longer reject these batches.
     private var admitted: [Int: BatchHeader]?
+    /// The memory of expanded batches until they are written, by index in `parts`.
+    private var rewriteMemory: [Int: MemoryGrant]?
     /// Bytes that this operation may still decompress on the event loop.
     private var inlineDecompressionBudget = ProduceBatchValidator.maxInlineBytes
     /// How long to throttle the client because a disk is filling up.
@@ -104,8 +106,11 @@ package final class AppendOperation {
         case .valid(let batch, let replica): append(batch, replica: replica, part: part)
         case .failed(let failure): fail(part, failure: failure)
         case .deferred(let bytes, let validator, let replica):
-            caller.runOnPoolInOrder({ Result { () throws(InvalidBatchError) in try validator.validate(bytes) } }) {
-                result in
+            DeferredValidation(context: context, caller: caller, bytes: bytes).start(validator) { result, grant in
+                // A part that has timed out may never report again, and must not hold up the other parts.
+                if let grant, self.parts[part].result == nil {
+                    self.rewriteMemory = (self.rewriteMemory ?? [:]).merging([part: grant]) { $1 }
+                }
                 switch result {
                 case .success(let batch): self.append(batch, replica: replica, part: part)
                 case .failure(let error): self.fail(part, error: error, replica: replica)
@@ -215,6 +220,7 @@ package final class AppendOperation {
     private func handleProgress(_ progress: AppendProgress, part: Int, appendTime: Timestamp) {
         switch progress {
         case .parked:
+            rewriteMemory?[part] = nil
             startWaiting()
             if parts[part].result == nil { onWritten?() }
         case .done(let result):
@@ -231,6 +237,7 @@ package final class AppendOperation {
 
     /// Records a part's first result, and finishes the operation after the last part.
     private func complete(_ part: Int, result: AppendOutcome) {
+        rewriteMemory?[part] = nil
         guard parts[part].result == nil else { return }
         if case .failed = result { parts[part].topic?.replicas[parts[part].partition]?.traffic.recordFailedAppend() }
         parts[part].result = result

@@ -44,7 +44,9 @@ package struct DelaySplit: Sendable {
     }
 
     private final class DayBatchBuilder {
-        var builder = RecordBatchBuilder()
+        var builder: RecordBatchBuilder
+
+        init(capacity: Int) { builder = RecordBatchBuilder(capacity: capacity) }
 
         func finish(like header: BatchHeader) -> RecordBatch {
             var builder = exchange(&builder, with: RecordBatchBuilder(capacity: 0))
@@ -74,7 +76,7 @@ package struct DelaySplit: Sendable {
                     isTooLarge = isTooLarge || byteCount > maxTotalBytes || size + BatchHeader.size > maxSize
                     hasCapacity = hasCapacity && !isTooLarge && grow(reservation, by: size)
                     guard hasCapacity, faults.isEmpty else { return false }
-                    let day = days[DueDay(of: due)] ?? DayBatchBuilder()
+                    let day = days[DueDay(of: due)] ?? DayBatchBuilder(capacity: size)
                     days[DueDay(of: due)] = day
                     day.builder.append(timestamp: due, key: record.key, value: record.value, headers: headers)
                 } catch {

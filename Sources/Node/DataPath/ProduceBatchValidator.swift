@@ -40,6 +40,8 @@ package struct InvalidBatchError: Error {
     package var faults: [Fault] = []
     /// Whether the response includes the log start offset. Kafka includes it for log errors but not for earlier checks.
     package var includesLogStart = false
+    /// The decompressed size of a valid batch that exceeds only `ProduceBatchValidator.maxRewriteBytes`.
+    var rewriteBytes: Int?
 }
 
 /// The result of validating a batch inline on the event loop.
@@ -88,7 +90,7 @@ package struct ProduceBatchValidator {
     /// Lower bound of `decompressionLimit`.
     static let minDecompressionLimit = 128 << 20
 
-    private let topic: TopicView
+    let topic: TopicView
     private let index: Int32
     private let allowsZstd: Bool
     private let now: Timestamp
@@ -101,6 +103,8 @@ package struct ProduceBatchValidator {
     var policyTtl: Int64?
     /// Set for a queue's clients, which may have copied the headers of another queue's record.
     var replacesPolicyTtls = false
+    /// The largest decompressed size for a batch that must be rewritten, which expands all of it in memory.
+    var maxRewriteBytes = Int.max
 
     package init(_ topic: TopicView, partition: Int32, allowsZstd: Bool, now: Timestamp) {
         self.topic = topic
@@ -181,12 +185,13 @@ package struct ProduceBatchValidator {
             throw makeError(for: error)
         }
         try checkTimestampType(batch.header)
+        if !isInline, batch.header.compressionId != 0 { try checkRewriteSize(of: batch.header, validated: validated) }
         let isRewriteDeferred = isInline && validated.decompressedBytes >= ProduceBatchValidator.offloadThresholdBytes
         if removesAmqpUserIds {
             if isRewriteDeferred { return nil }
             batch = try withoutAmqpUserIds(batch)
         }
-        if policyTtl != nil || validated.hasPolicyTtl && replacesPolicyTtls {
+        if needsStamps(validated) {
             if isRewriteDeferred { return nil }
             batch = try stamped(batch, hasStamps: validated.hasPolicyTtl)
         }
@@ -315,6 +320,24 @@ package struct ProduceBatchValidator {
     }
 
     // MARK: Rewriting
+
+    private func needsStamps(_ validated: ValidatedBatch) -> Bool {
+        policyTtl != nil || validated.hasPolicyTtl && replacesPolicyTtls
+    }
+
+    @inline(never)
+    private func checkRewriteSize(of header: BatchHeader, validated: ValidatedBatch) throws(InvalidBatchError) {
+        let target = targetCodec(header)
+        if target == CompressionType.none { try checkSize(BatchHeader.size + validated.decompressedBytes) }
+        guard target != nil || needsStamps(validated), validated.decompressedBytes > maxRewriteBytes else { return }
+        throw InvalidBatchError(
+            kind: .tooLarge,
+            message:
+                """
+                The broker must rewrite this batch, and has too little memory to decompress its \
+                \(validated.decompressedBytes) bytes. Send smaller batches, or raise martlet.memory.budget.bytes.
+                """, rewriteBytes: validated.decompressedBytes)
+    }
 
     @inline(never)
     private func withoutAmqpUserIds(_ batch: RecordBatch) throws(InvalidBatchError) -> RecordBatch {

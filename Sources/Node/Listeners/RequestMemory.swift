@@ -19,7 +19,7 @@ package final class RequestMemory {
     private let maxHeldBytes: Int
     /// Bytes reserved for unhandled messages, including partially received ones. Never negative.
     var heldBytes = 0
-    /// Whether a reserved message is larger than the whole budget.
+    /// Whether a reserved message was larger than what was left of the budget.
     private var hasOversizedMessage = false
     /// Connections waiting for memory, in FIFO order.
     private var waiters: [() -> Void] = []
@@ -34,12 +34,12 @@ package final class RequestMemory {
     package var hasCapacity: Bool { heldBytes < maxHeldBytes }
 
     /// Returns whether a message of `count` bytes may be read now; if so, the caller must add it to `heldBytes`. A
-    /// message larger than the whole budget also claims a node-wide slot, of which clients and brokers each have one.
-    /// `release` frees the slot.
+    /// message that does not fit also claims a node-wide slot, so that only one loop exceeds its budget. Clients and
+    /// brokers each have one slot, which `release` frees.
     func tryAdmit(_ count: Int) -> Bool {
         guard hasCapacity else { return false }
         // Exempt smaller messages, which can arrive in one read and bypass this check anyway.
-        guard count > max(maxHeldBytes, RequestMemory.minOversizedBytes) else { return true }
+        guard count > max(maxHeldBytes - heldBytes, RequestMemory.minOversizedBytes) else { return true }
         hasOversizedMessage = hasOversizedMessage || listeners.beginOversizedMessage(from: sender)
         return hasOversizedMessage
     }

@@ -1,6 +1,5 @@
 """Malformed requests must not consume memory or affect other clients."""
 import contextlib
-import os
 import random
 import socket
 import struct
@@ -78,8 +77,8 @@ def test_partial_requests_stay_within_the_request_memory_limit(make_broker):
             time.sleep(0.05)
     # If the broker stalled during that second, it has yet to read the data that the kernel buffered.
     held_bytes = until(lambda: (found := read_metrics(broker)["martlet_request_bytes_held"]) > 20_000_000 and found, 60)
-    # One request per event loop may exceed the limit.
-    assert held_bytes < 34_000_000 + 5_000_000 * os.cpu_count()
+    # One request may exceed the limit.
+    assert held_bytes < 34_000_000 + 5_000_000
     assert broker.resident_kib() - before < 100 * 1024
     # Small requests are still served, and large ones are served once memory is available again.
     produced = subprocess.run([BINARY, "produce", "t", "-b", broker.address], input=b"small\n", timeout=30)

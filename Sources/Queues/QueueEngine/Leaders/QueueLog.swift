@@ -342,6 +342,12 @@ final class QueueLog {
         return chunk
     }
 
+    /// Keeps the chunks with several messages, which could otherwise be read again for each of them.
+    func evictSingleMessages() {
+        for chunk in chunks where chunk.records.count == 1 { engine.leaders.readCache.cachedBytes -= chunk.byteCount }
+        chunks.removeAll { $0.records.count == 1 }
+    }
+
     func evictAll() {
         engine.leaders.readCache.cachedBytes -= exchange(&chunks, with: []).reduce(0) { $0 + $1.byteCount }
     }

@@ -43,13 +43,9 @@ final class QueueReadCache {
             if logs.isEmpty { engine.after(.seconds(1), action: evictUnused) }
             logs.append(log)
         }
-        evictExcess(except: log.queue.id)
-    }
-
-    private func evictExcess(except queueId: Uuid) {
         for _ in 0..<logs.count {
             guard cachedBytes > maxBytes, let oldest = logs.popFirst() else { return }
-            if oldest.queue.id != queueId { oldest.evictAll() }
+            if oldest !== log { oldest.evictAll() }
             logs.append(oldest)
         }
     }
@@ -72,30 +68,22 @@ final class QueueReadCache {
         startReads(size)
     }
 
-    /// Every loop may keep one log's huge chunks beyond its limit. When memory is short, they must go before the next
-    /// huge chunk is read, or the excess would grow with the number of loops.
-    private func makeRoom(forLargeReadOf queueId: Uuid, then start: @escaping () -> Void) {
-        let otherBytes = memory.usedBytes(of: .reads) - ReadSize.large.rawValue
-        guard otherBytes > memory.limit(of: .reads) / 2 else { return start() }
-        // The previous read's completion holds its chunk until it returns.
-        engine.after(.zero) { [engine] in
-            engine.gatherFromAllLoops({ $0.leaders.readCache.evictExcess(except: queueId) }) { _ in start() }
-        }
-    }
-
     func finishRead(_ size: ReadSize) {
         addRunning(-1, size: size)
         memory.release(size.rawValue, for: .reads)
         startReads(size)
+        if size == .large { wakeNextLoop() }
     }
 
     private func startReads(_ size: ReadSize) {
         while waitingReads[size]?.isEmpty == false {
+            guard size == .small || takeTurn() else { return timer.set(engine.loop.now + MemoryBudget.retryDelay) }
             guard addRunning(1, size: size) <= size.guaranteedCount || memory.allows(size.rawValue, for: .reads) else {
                 addRunning(-1, size: size)
                 return timer.set(engine.loop.now + MemoryBudget.retryDelay)
             }
             memory.reserve(size.rawValue, for: .reads)
+            if size == .large { endTurn() }
             waitingReads[size]?.popFirst()?()
         }
     }
@@ -113,6 +101,45 @@ final class QueueReadCache {
         logs = []
         waitingReads = [:]
         timer.cancel()
+    }
+
+    // MARK: Large reads
+
+    /// Joins the line of loops, and returns whether this one is first. Without turns, the loop that finishes a read would
+    /// always start the next one.
+    private func takeTurn() -> Bool {
+        let index = engine.loopIndex
+        return engine.shared.loopsAwaitingLargeRead.withLock { loops in
+            if !loops.contains(index) { loops.append(index) }
+            return loops.first == index
+        }
+    }
+
+    private func endTurn() {
+        engine.shared.loopsAwaitingLargeRead.withLock { _ = $0.removeFirst() }
+        wakeNextLoop()
+    }
+
+    private func wakeNextLoop() {
+        guard let next = engine.shared.loopsAwaitingLargeRead.withLock({ $0.first }), next != engine.loopIndex else {
+            return
+        }
+        engine.run(on: next) { $0.leaders.readCache.startReads(.large) }
+    }
+
+    /// Every loop may keep one log's chunks beyond its limit. When memory is short, huge messages must go before the
+    /// next one is read, or the excess would grow with the number of loops.
+    private func makeRoom(forLargeReadOf queueId: Uuid, then start: @escaping () -> Void) {
+        let otherBytes = memory.usedBytes(of: .reads) - ReadSize.large.rawValue
+        guard otherBytes > memory.limit(of: .reads) / 2 else { return start() }
+        // The previous read's completion holds its chunk until it returns.
+        engine.after(.zero) { [engine] in
+            engine.gatherFromAllLoops({ $0.leaders.readCache.evictHugeMessages(except: queueId) }) { _ in start() }
+        }
+    }
+
+    private func evictHugeMessages(except queueId: Uuid) {
+        for log in logs where cachedBytes > maxBytes && log.queue.id != queueId { log.evictSingleMessages() }
     }
 }
 

@@ -29,6 +29,8 @@ package final class SharedState: Sendable {
     /// The log reads in progress; see `QueueReadCache`.
     let smallReadCount = Atomic(0)
     let largeReadCount = Atomic(0)
+    /// Loop indices, in arrival order.
+    let loopsAwaitingLargeRead = Mutex<[Int]>([])
     /// When a message last started lingering.
     let lastLingerNanoseconds = Atomic<Int64>(0)
 

@@ -1,0 +1,51 @@
+// Validates a produced batch on the thread pool, while the client's later requests wait.
+//
+// A request is admitted at its compressed size. If its batch must be rewritten and turns out to be large, it waits for
+// the memory budget, and is then validated again.
+//
+// Owner: the event loop of the client's connection.
+
+import Bytes
+import Configuration
+import Environment
+import MetadataService
+import Records
+import ReplicaManagement
+
+struct DeferredValidation {
+    typealias Outcome = Result<RecordBatch, InvalidBatchError>
+
+    /// Clients' default batches are smaller, and are validated only once.
+    private static let maxUnreservedBytes = 2 << 20
+    /// The decompression buffer grows by doubling, and is then copied into the new batch.
+    private static let copiesPerRewrite = 3
+
+    let context: LoopContext
+    let caller: any Caller
+    let bytes: ByteSlice?
+
+    /// The caller must keep the grant until the batch is written.
+    func start(_ validator: ProduceBatchValidator, completion: @escaping (Outcome, MemoryGrant?) -> Void) {
+        let maxBytes = max(
+            validator.topic.configuration.maxMessageBytes,
+            context.node.memory.limit / DeferredValidation.copiesPerRewrite)
+        var unreserved = validator
+        unreserved.maxRewriteBytes = DeferredValidation.maxUnreservedBytes
+        run(unreserved) { outcome in
+            guard case .failure(let error) = outcome, let size = error.rewriteBytes, size <= maxBytes else {
+                return completion(outcome, nil)
+            }
+            caller.pauseConnection()
+            context.memoryGrants.reserve(DeferredValidation.copiesPerRewrite * size, for: .appends) { grant in
+                run(validator) { completion($0, grant) }
+                caller.resumeConnection()
+            }
+        }
+    }
+
+    private func run(_ validator: ProduceBatchValidator, completion: @escaping (Outcome) -> Void) {
+        caller.runOnPoolInOrder(
+            { [bytes] in Result { () throws(InvalidBatchError) in try validator.validate(bytes) } },
+            completion: completion)
+    }
+}
