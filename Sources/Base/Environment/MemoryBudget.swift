@@ -8,7 +8,8 @@
 // Three rules prevent one use from starving the others:
 // - Each use has a maximum share, and a small minimum that is always granted.
 // - Uses that clients can hold indefinitely leave a quarter of the budget to those that end by themselves.
-// - Other uses wait for appends and reads, so one of each is always granted.
+// - Other uses wait for appends and reads, so one of each is always granted. So is one rewrite, because queues must not
+//   hold up Kafka producers.
 //
 // Every event loop calls the budget for each message, so it takes no lock. Concurrent reservations may therefore exceed
 // a limit by one reservation per thread.
@@ -44,10 +45,13 @@ package final class MemoryBudget: Sendable {
         case mirroredOffsets
         /// The state of idempotent and transactional producers in each log. It is never refused, only evicted.
         case producers
+        /// Large compressed batches that are expanded to be rewritten.
+        case rewrites
 
         fileprivate var isHeldIndefinitely: Bool {
             switch self {
-            case .publishes, .appends, .reads, .deadLetters, .delayedWrites, .delayedReleases, .management, .mirrors:
+            case .publishes, .appends, .reads, .deadLetters, .delayedWrites, .delayedReleases, .management, .mirrors,
+                .rewrites:
                 false
             case .deliveries, .unacked, .priorityIndexes, .temporaryMessages, .deduplication, .mirroredOffsets,
                 .producers:
@@ -62,7 +66,7 @@ package final class MemoryBudget: Sendable {
             case .temporaryMessages: 3
             case .management, .deliveries, .deduplication, .reads: 4
             case .publishes, .appends, .deadLetters, .delayedWrites, .delayedReleases, .priorityIndexes, .mirrors,
-                .mirroredOffsets, .producers:
+                .mirroredOffsets, .producers, .rewrites:
                 8
             }
         }
@@ -81,7 +85,7 @@ package final class MemoryBudget: Sendable {
     private let isFixed: Bool
     private let currentLimit: Atomic<Int>
     /// The bytes in use, indexed by `Use`. Totals are computed on demand, so that a reservation is one atomic addition.
-    private let usage = InlineArray<15, Atomic<Int>> { _ in Atomic(0) }
+    private let usage = InlineArray<16, Atomic<Int>> { _ in Atomic(0) }
 
     /// Unless `isFixed`, `limit` is 3/8 of the node's memory, and follows the memory that replicas leave.
     package init(limit: Int, isFixed: Bool = true) {
@@ -111,7 +115,7 @@ package final class MemoryBudget: Sendable {
         let used = usedBytes(of: use)
         if use == .mirrors, used + bytes > MemoryBudget.maxMirrorBytes { return false }
         if used + bytes <= limit / 64 { return true }
-        if used == 0, use == .appends || use == .reads { return true }
+        if used == 0, use == .appends || use == .reads || use == .rewrites { return true }
         var total = 0
         var heldIndefinitely = 0
         for other in Use.allCases {

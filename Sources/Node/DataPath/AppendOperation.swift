@@ -58,6 +58,7 @@ package final class AppendOperation {
     package var onWritten: (() -> Void)?
     /// One entry per `append` or `reject` call, in call order.
     package private(set) var parts: [Part] = []
+    private let partCount: Int
     /// The number of partitions without a result, including those not yet added.
     private var remaining: Int
     private var timer: TimerToken?
@@ -84,6 +85,7 @@ package final class AppendOperation {
         self.allowsZstd = allowsZstd
         self.checkTransaction = checkTransaction
         self.finish = finish
+        partCount = count
         remaining = count
         parts.reserveCapacity(count)
     }
@@ -106,7 +108,8 @@ package final class AppendOperation {
         case .valid(let batch, let replica): append(batch, replica: replica, part: part)
         case .failed(let failure): fail(part, failure: failure)
         case .deferred(let bytes, let validator, let replica):
-            DeferredValidation(context: context, caller: caller, bytes: bytes).start(validator) { result, grant in
+            let validation = DeferredValidation(context: context, caller: caller, bytes: bytes, batchCount: partCount)
+            validation.start(validator) { result, grant in
                 // A part that has timed out may never report again, and must not hold up the other parts.
                 if let grant, self.parts[part].result == nil {
                     self.rewriteMemory = (self.rewriteMemory ?? [:]).merging([part: grant]) { $1 }

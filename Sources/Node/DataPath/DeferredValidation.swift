@@ -15,28 +15,33 @@ import ReplicaManagement
 struct DeferredValidation {
     typealias Outcome = Result<RecordBatch, InvalidBatchError>
 
-    /// Clients' default batches are smaller, and are validated only once.
-    private static let maxUnreservedBytes = 2 << 20
+    /// The least that one request may expand without a reservation. Clients' default requests are smaller.
+    private static let unreservedBytes = 2 << 20
+    /// `DelaySplit` accepts this much on any node.
+    private static let alwaysAllowedBytes = DelayedBatch.maxBytes / 4
     /// The decompression buffer grows by doubling, and is then copied into the new batch.
     private static let copiesPerRewrite = 3
 
     let context: LoopContext
     let caller: any Caller
     let bytes: ByteSlice?
+    /// The number of batches in the request.
+    let batchCount: Int
 
     /// The caller must keep the grant until the batch is written.
     func start(_ validator: ProduceBatchValidator, completion: @escaping (Outcome, MemoryGrant?) -> Void) {
+        let budget = context.node.memory.limit
         let maxBytes = max(
-            validator.topic.configuration.maxMessageBytes,
-            context.node.memory.limit / DeferredValidation.copiesPerRewrite)
+            DeferredValidation.alwaysAllowedBytes, validator.topic.configuration.maxMessageBytes,
+            budget / DeferredValidation.copiesPerRewrite)
         var unreserved = validator
-        unreserved.maxRewriteBytes = DeferredValidation.maxUnreservedBytes
+        unreserved.maxRewriteBytes = max(DeferredValidation.unreservedBytes, budget / 64) / batchCount
         run(unreserved) { outcome in
             guard case .failure(let error) = outcome, let size = error.rewriteBytes, size <= maxBytes else {
                 return completion(outcome, nil)
             }
             caller.pauseConnection()
-            context.memoryGrants.reserve(DeferredValidation.copiesPerRewrite * size, for: .appends) { grant in
+            context.memoryGrants.reserve(DeferredValidation.copiesPerRewrite * size, for: .rewrites) { grant in
                 run(validator) { completion($0, grant) }
                 caller.resumeConnection()
             }

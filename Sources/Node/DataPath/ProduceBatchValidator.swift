@@ -329,7 +329,8 @@ package struct ProduceBatchValidator {
     private func checkRewriteSize(of header: BatchHeader, validated: ValidatedBatch) throws(InvalidBatchError) {
         let target = targetCodec(header)
         if target == CompressionType.none { try checkSize(BatchHeader.size + validated.decompressedBytes) }
-        guard target != nil || needsStamps(validated), validated.decompressedBytes > maxRewriteBytes else { return }
+        let isRewritten = target != nil || needsStamps(validated) || validated.hasDelay || removesAmqpUserIds
+        guard isRewritten, validated.decompressedBytes > maxRewriteBytes else { return }
         throw InvalidBatchError(
             kind: .tooLarge,
             message:

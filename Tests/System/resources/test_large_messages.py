@@ -9,8 +9,10 @@ import pytest
 from amqp_fixtures import make_amqp  # noqa: F401
 from bulk_amqp import BulkClient, message
 from command_line import martlet, read_metrics
-from confluent_kafka import Producer
+from confluent_kafka import KafkaError, Producer
+from cost_fixtures import Peer, array, data, text
 from harness import until
+from kafka.record.default_records import DefaultRecordBatchBuilder
 
 # Queue names that four event loops place on one loop each, and on the first loop.
 SPREAD_QUEUES = ["q11", "q7", "q1", "q0"]
@@ -64,6 +66,26 @@ def test_a_batch_that_is_too_large_to_rewrite_is_not_expanded(node, codec):
     assert peak_mib(node) < 50
 
 
+def delayed_batch(sizes):
+    """Returns a gzip batch whose first record is delayed."""
+    builder = DefaultRecordBatchBuilder(2, DefaultRecordBatchBuilder.CODEC_GZIP, False, -1, -1, -1, 1 << 30)
+    for offset, size in enumerate(sizes):
+        builder.append(offset, None, None, bytes(size), [] if offset else [("martlet-delay", b"1h")])
+    return bytes(builder.build())
+
+
+@pytest.mark.parametrize("codec, partitions, sizes, expected", [
+    ("producer", 1, [900_000] * 100, KafkaError.MSG_SIZE_TOO_LARGE), ("uncompressed", 150, [900_000], KafkaError.NO_ERROR)])
+def test_one_request_with_delayed_records_is_expanded_in_bounded_memory(node, codec, partitions, sizes, expected):
+    martlet(node, "topic", "create", "t", "--partitions", str(partitions), "-c", f"compression.type={codec}")
+    batch = data(delayed_batch(sizes))
+    topic = text("t") + array(*(struct.pack(">i", index) + batch for index in range(partitions)))
+    response = Peer(node.port).send_request(0, 3, struct.pack(">hhi", -1, -1, 60_000) + array(topic))
+    errors = [error for _, error, _, _ in struct.iter_unpack(">ihqq", response[11:-4])]
+    assert expected in errors
+    assert peak_mib(node) < 50
+
+
 def test_large_compressed_batches_are_expanded_in_turn(node):
     queues = [f"q{number}" for number in range(12)]
     declare(node, queues)
@@ -72,6 +94,7 @@ def test_large_compressed_batches_are_expanded_in_turn(node):
             lambda queue: send_batch(node, f"queue.{queue}", [bytes(1_000_000)] * 12, headers={"martlet-delay": "1h"}), queues)
         assert not any(errors)
     assert peak_mib(node) < 90
+    until(lambda: [value for name, value in read_metrics(node).items() if "rewrites" in name] == [0])
 
 
 def test_queues_on_different_loops_do_not_evict_each_others_batches(node):

@@ -101,6 +101,7 @@ final class QueueReadCache {
         logs = []
         waitingReads = [:]
         timer.cancel()
+        endTurn()
     }
 
     // MARK: Large reads
@@ -116,7 +117,8 @@ final class QueueReadCache {
     }
 
     private func endTurn() {
-        engine.shared.loopsAwaitingLargeRead.withLock { _ = $0.removeFirst() }
+        let index = engine.loopIndex
+        engine.shared.loopsAwaitingLargeRead.withLock { loops in loops.removeAll { $0 == index } }
         wakeNextLoop()
     }
 

@@ -27,6 +27,12 @@ import Testing
         #expect(!budget.allows(1, for: .publishes))
     }
 
+    @Test func `one rewrite runs while queues have spent the budget`() {
+        budget.reserve(6400, for: .appends)
+        #expect(budget.tryReserve(1000, for: .rewrites))
+        #expect(!budget.allows(1000, for: .rewrites))
+    }
+
     @Test func `a dead letter does not wait for the read that it replaces`() {
         budget.reserve(6400, for: .reads)
         #expect(budget.allows(200, for: .deadLetters))
