@@ -1,5 +1,9 @@
-"""The growth cases of the producer, consumer and offset commands."""
+"""The growth cases of the producer, consumer and offset commands, and of the console."""
+import timeit
+import urllib.request
+
 from growth_case import Case, SingleLoopBroker, record_batch
+from measuring import free_port
 
 LINES = 100_000
 LAGGING_PARTITIONS = 100
@@ -34,8 +38,18 @@ def lag_report(program: str, batch_kilobytes: int) -> dict[str, float]:
         return {"MB read and sent by the broker": (broker.io_bytes("rchar") - before) / 1e6}
 
 
+def console_topic_list(program: str, topics: int) -> dict[str, float]:
+    address = f"http://127.0.0.1:{free_port()}"
+    with SingleLoopBroker(program, f"martlet.admin.listener={address}") as broker:
+        for first in range(0, topics, 500):
+            broker.create_topics(*(f"topic-{number}" for number in range(first, first + 500)))
+        seconds = timeit.repeat(lambda: urllib.request.urlopen(f"{address}/console/topics").read(), number=1, repeat=5)
+        return {"ms per page": sorted(seconds)[2] * 1000}
+
+
 CASES = [
     Case("martlet produce without keys", "partitions", 30, produce_without_keys),
     Case("martlet consume as JSON", "partitions", 30, consume_partitions),
     Case(f"lag report on {LAGGING_PARTITIONS} partitions", "KB per batch", 90, lag_report),
+    Case("topic list in the console", "topics", 1000, console_topic_list),
 ]

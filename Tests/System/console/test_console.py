@@ -534,17 +534,12 @@ def test_events_page_lists_cluster_changes_with_new_values(shop):
 
 
 @pytest.mark.skipif(not FULL, reason="takes 10,000 topics")
-def test_list_of_ten_thousand_topics_loads_within_300_ms(make_broker):
+def test_list_of_ten_thousand_topics_is_paged(make_broker):
     broker = make_broker(SETTING)
     for start in range(0, 10_000, 500):
         run(broker, "topic", "create", *[f"topic-{number:05}" for number in range(start, start + 500)])
-    send_request(admin_port(broker), "/console/topics")
-    times = []
-    for _ in range(5):
-        begin = time.monotonic()
-        assert b"10,000 topics" in send_request(admin_port(broker), "/console/topics")[2]
-        times.append(time.monotonic() - begin)
-    assert sorted(times)[2] < 0.3, times
+    page = send_request(admin_port(broker), "/console/topics")[2]
+    assert b"10,000 topics" in page and b"topic-00000" in page and b"topic-09999" not in page
 
 
 # HTML escaping
