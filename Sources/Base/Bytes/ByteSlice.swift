@@ -92,6 +92,9 @@ package struct ByteSlice: Sendable {
         return ByteSlice(copy, offset: 0, count: count)
     }
 
+    /// The slice itself if it nearly fills its block, and otherwise a copy, so that `count` reflects the retained memory.
+    package func compacted() -> ByteSlice { memory.capacity - count <= max(64, count / 8) ? self : copied() }
+
     /// A copy as an array.
     package var array: [UInt8] { unsafe withUnsafeBytes { unsafe Array($0) } }
 

@@ -71,6 +71,12 @@ package struct ByteWriter: ~Copyable {
         used += MemoryLayout<Value>.size
     }
 
+    /// Leaves `length` uninitialized bytes, all of which the caller must patch.
+    package mutating func skip(_ length: Int) {
+        reserve(length)
+        used += length
+    }
+
     /// Overwrites a big-endian integer that was written when `count` was `position`. Nothing may have been spliced since.
     package mutating func patch<Value: FixedWidthInteger & BitwiseCopyable>(_ value: Value, at position: Int) {
         ByteSlice(memory, offset: chunkStart, count: used - chunkStart).patch(

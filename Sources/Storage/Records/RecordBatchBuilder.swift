@@ -8,8 +8,6 @@ package import Bytes
 
 /// Encodes one batch.
 package struct RecordBatchBuilder: ~Copyable {
-    private static let blankHeader = [UInt8](repeating: 0, count: BatchHeader.size)
-
     package let baseOffset: Offset
     package var leaderEpoch = LeaderEpoch.none
     package var producerId: Int64 = -1
@@ -29,8 +27,7 @@ package struct RecordBatchBuilder: ~Copyable {
     /// Creates a builder for records starting at `baseOffset`, preallocating `capacity` bytes for them.
     package init(baseOffset: Offset = .zero, capacity: Int = 1024) {
         self.baseOffset = baseOffset
-        records = ByteWriter(capacity: BatchHeader.size + capacity)
-        records.write(RecordBatchBuilder.blankHeader)
+        records = ByteWriter(payloadCapacity: capacity)
     }
 
     /// The size of the batch so far, without compression.
@@ -127,21 +124,26 @@ package struct RecordBatchBuilder: ~Copyable {
         return batch
     }
 
-    /// An uncompressed batch stays in its block, so that a large message is not in memory twice. It is copied only if
-    /// it would retain much unused capacity, which its holder does not count.
+    /// An uncompressed batch stays in its block, so that a large message is not in memory twice.
     private static func pack(
         _ batch: ByteSlice, with compression: CompressionType, level: Int?
     ) throws(CompressionError) -> ByteSlice {
-        guard compression != .none else { return batch.count < batch.memory.capacity / 8 * 7 ? batch.copied() : batch }
+        guard compression != .none else { return batch.compacted() }
         let payload = try compression.compress(batch.dropFirst(BatchHeader.size), level: level)
-        var writer = ByteWriter(capacity: BatchHeader.size + payload.count)
-        writer.write(blankHeader)
+        var writer = ByteWriter(payloadCapacity: payload.count)
         writer.write(payload)
         return writer.finishSlice()
     }
 }
 
 extension ByteWriter {
+    /// Leaves space for a batch header. Inlining this would make the builder's initializer copy the builder twice.
+    @inline(never)
+    fileprivate init(payloadCapacity: Int) {
+        self.init(capacity: BatchHeader.size + payloadCapacity)
+        skip(BatchHeader.size)
+    }
+
     mutating func write(_ header: RecordHeader) {
         writeVarint(Int32(truncatingIfNeeded: header.key.utf8.count))
         write(utf8: header.key)

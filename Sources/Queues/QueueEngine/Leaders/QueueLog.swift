@@ -167,7 +167,7 @@ final class QueueLog {
         guard let last = chunks.last?.range, last.upperBound == base.rawValue, last.contains(lastReadOffset), !hasEnded,
             bytes.count <= QueueLog.readSizes.upperBound, base > .zero,
             // Copy a slice, which could otherwise retain a much larger peer request.
-            let batch = RecordBatch(bytes.count == bytes.memory.capacity ? bytes : bytes.copied()),
+            let batch = RecordBatch(bytes.compacted()),
             batch.header.baseOffset == base, let chunk = try? RecordChunk(batch)
         else { return }
         _ = cache(chunk)
