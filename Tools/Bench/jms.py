@@ -6,7 +6,6 @@ SCALE=0.1 shrinks the durations and the fixed rate for a smoke test.
 """
 import contextlib
 import itertools
-import json
 import os
 import shutil
 import subprocess
@@ -15,6 +14,7 @@ import tempfile
 from collections.abc import Callable, Iterable, Iterator
 
 from amqp_brokers import Brokers, running
+from java_program import JavaProgram
 from measuring import OTHER, ROOT, ROUNDS, TOOLS, cell, free_port, resident
 
 SCALE = float(os.environ.get("SCALE", "1"))
@@ -33,32 +33,14 @@ ACTIVEMQ_HEAP = ["-Xms64M", "-Xmx1G"]
 Figures = dict[str, float]
 
 
-class Java:
-    """A running Java program from Tools/Bench/Jms."""
-
-    def __init__(self, *arguments: str) -> None:
-        self.process = subprocess.Popen(
-            ["java", "-cp", CLASS_PATH, *arguments], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-
-    def read_line(self) -> str:
-        assert self.process.stdout
-        return self.process.stdout.readline() or sys.exit("a Java program of the benchmark has failed")
-
-    def close(self) -> None:
-        self.process.kill()
-        self.process.wait()
-
-
-class LoadGenerator(Java):
+class LoadGenerator(JavaProgram):
     def __init__(self) -> None:
-        super().__init__("JmsLoad")
+        super().__init__(CLASS_PATH, "JmsLoad")
 
     def run(self, broker: Brokers, seconds: float, load: float | str = 0) -> Figures:
         """`load` is a rate, 0 for full speed, or a key of COMMIT_LOADS."""
         os.sync()
-        print(broker.port, CLIENTS, seconds, load, file=self.process.stdin, flush=True)
-        report: Figures = json.loads(self.read_line())
-        return report
+        return self.request(broker.port, CLIENTS, seconds, load)
 
 
 def compile_programs() -> None:
@@ -77,7 +59,7 @@ def running_broker(kind: str) -> Iterator[Brokers]:
         return
     with tempfile.TemporaryDirectory(prefix="martlet-bench-") as directory:
         arguments = [str(port), directory, os.environ.get("CONCURRENT_DISPATCH", "false")]
-        with contextlib.closing(Java(*ACTIVEMQ_HEAP, "KahaDbBroker", *arguments)) as activemq:
+        with contextlib.closing(JavaProgram(CLASS_PATH, *ACTIVEMQ_HEAP, "KahaDbBroker", *arguments)) as activemq:
             activemq.read_line()
             yield Brokers(port, [activemq.process.pid])
 
