@@ -9,42 +9,60 @@ import KafkaApi
 import KafkaProtocol
 import ReplicaManagement
 
-enum AlterReplicaLogDirsHandler {
+/// Starts the moves one after another, each on the queue of its disks. Owner: the event loop of the connection.
+final class AlterReplicaLogDirsOperation {
     private typealias Topic = AlterReplicaLogDirsResponse.AlterReplicaLogDirTopicResult
     private typealias Partition = AlterReplicaLogDirsResponse.AlterReplicaLogDirPartitionResult
 
+    private let call: Call
+    private let moves: [(id: TopicPartition, path: String)]
+    /// The results so far, in the order of `moves`.
+    private var codes: [ErrorCode] = []
+
     static func handle(_ request: AlterReplicaLogDirsRequest, call: Call) {
-        let replicas = call.shard.replicas
-        let image = call.shard.view.image
-        call.runOnPool(for: .logChanges, { startMoves(request, replicas: replicas.local, image: image) }) { response in
-            replicas.startPendingDirectoryMoves()
-            call.respond(response)
+        AlterReplicaLogDirsOperation(request, call: call).startNextMove()
+    }
+
+    private init(_ request: AlterReplicaLogDirsRequest, call: Call) {
+        self.call = call
+        moves = request.dirs.flatMap { directory in
+            directory.topics.flatMap { topic in
+                topic.partitions.map { (TopicPartition(topic.name, $0), directory.path) }
+            }
         }
     }
 
-    /// Registers each move with `replicas.futures`, which manages future replicas: the copies being built in their
-    /// destination directories. Runs on the thread pool.
-    private static func startMoves(
-        _ request: AlterReplicaLogDirsRequest, replicas: LocalReplicas, image: ClusterImage
-    ) -> AlterReplicaLogDirsResponse {
-        let results = request.dirs.flatMap { directory in
-            directory.topics.map { topic in
-                Topic {
-                    $0.topicName = topic.name
-                    $0.partitions = topic.partitions.map { index in
-                        let code = replicas.futures.beginMove(of: TopicPartition(topic.name, index), to: directory.path)
-                        let isKnown = image.topic(named: topic.name)?.partitions[index] != nil
-                        return Partition {
-                            $0.partitionIndex = index
-                            $0.errorCode = code == .replicaNotAvailable && !isKnown ? .unknownTopicOrPartition : code
-                        }
-                    }
+    private func startNextMove() {
+        let futures = call.shard.replicas.local.futures
+        for (id, path) in moves[codes.count...] {
+            if let queue = futures.queue(moving: id, to: path) {
+                return call.run(on: queue, { futures.beginMove(of: id, to: path) }) { [self] code in
+                    codes.append(code)
+                    startNextMove()
                 }
+            }
+            codes.append(.kafkaStorageError)
+        }
+        call.shard.replicas.startPendingDirectoryMoves()
+        respond()
+    }
+
+    private func respond() {
+        let image = call.shard.view.image
+        let results = zip(moves, codes).map { move, code in
+            let isKnown = image.topic(named: move.id.topic)?.partitions[move.id.partition] != nil
+            let partition = Partition {
+                $0.partitionIndex = move.id.partition
+                $0.errorCode = code == .replicaNotAvailable && !isKnown ? .unknownTopicOrPartition : code
+            }
+            return Topic {
+                $0.topicName = move.id.topic
+                $0.partitions = [partition]
             }
         }
         // Merge the results into one entry per topic, even if its partitions move to different directories.
         var response = AlterReplicaLogDirsResponse()
         response.results.append(results, by: \.topicName) { $0.partitions += $1.partitions }
-        return response
+        call.respond(response)
     }
 }

@@ -22,7 +22,7 @@ extension ApiTable {
         Api(DescribeAclsRequest.self, remark: "SECURITY_DISABLED without an authorizer", handler: AclsHandler.describe),
         Api(DescribeUserScramCredentialsRequest.self, handler: ScramUsersHandler.describe),
         Api(DescribeConfigsRequest.self, length: .long, handler: DescribeConfigsHandler.handle),
-        Api(AlterReplicaLogDirsRequest.self, handler: AlterReplicaLogDirsHandler.handle),
+        Api(AlterReplicaLogDirsRequest.self, handler: AlterReplicaLogDirsOperation.handle),
         Api(DescribeLogDirsRequest.self, length: .long, handler: DescribeLogDirsHandler.handle),
         Api(DescribeProducersRequest.self, handler: DescribeProducersHandler.handle),
         Api(DescribeClusterRequest.self, kind: .metadata, handler: DescribeClusterHandler.handle),

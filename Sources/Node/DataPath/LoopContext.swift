@@ -78,8 +78,15 @@ package final class LoopContext {
     package func runOnPool<Value: Sendable>(
         for workload: Workload? = nil, _ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void
     ) {
+        run(on: node.environment.pool(for: workload), work, completion: completion)
+    }
+
+    /// Like `runOnPool`, for a queue that belongs to no `Workload`.
+    package func run<Value: Sendable>(
+        on pool: any Pool, _ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void
+    ) {
         let callback = Confined(completion, to: loop)
-        node.environment.pool(for: workload).run {
+        pool.run {
             let value = work()
             callback.confinement.post { callback.value(value) }
         }

@@ -13,7 +13,7 @@
 
 package import Basics
 import ClusterImage
-import Environment
+package import Environment
 package import KafkaProtocol
 package import Log
 package import Partitions
@@ -40,7 +40,7 @@ enum CopyStep: Sendable {
     case failed(StorageError)
 }
 
-/// The storage operations of log directory moves. All methods may block.
+/// The storage operations of log directory moves. They may block.
 ///
 /// A replica is in service while its log is open and not quarantined after a storage error. Retiring a log permanently
 /// stops its maintenance and syncs, so that it no longer touches its directory.
@@ -64,7 +64,7 @@ package struct FutureReplicas: Sendable {
     /// Creates the future replica in the log directory `path`, and returns the error code for AlterReplicaLogDirs.
     /// Cancels a running move to a different directory. The source log's compaction is paused during the move.
     package func beginMove(of id: TopicPartition, to path: String) -> ErrorCode {
-        guard !isStalled(moving: id, to: path) else { return .kafkaStorageError }
+        guard !directories(moving: id, to: path).contains(where: \.health.isStalled) else { return .kafkaStorageError }
         return local.moveLocks.withLock(of: id) {
             do throws(StorageError) {
                 return try beginMoveLocked(id, path: path)
@@ -77,11 +77,22 @@ package struct FutureReplicas: Sendable {
         }
     }
 
-    /// Whether the move, or the cancellation of the current one, would wait for a hung disk.
-    private func isStalled(moving id: TopicPartition, to path: String) -> Bool {
-        let involved = local.state.withLock { [$0.replicas[id]?.directory, $0.futures.byPartition[id]?.logDirectory] }
-        let target = local.directories.first { $0.path == path }
-        return (involved + [target]).contains { $0?.health.isStalled == true }
+    /// Returns the queue on which to call `beginMove`, or nil if the move would wait for a stalled disk. Only moves
+    /// between the same disks share a queue, because a disk hangs for a while before it counts as stalled. Does not block.
+    package func queue(moving id: TopicPartition, to path: String) -> (any Pool)? {
+        let involved = directories(moving: id, to: path)
+        guard !involved.contains(where: \.health.isStalled) else { return nil }
+        let paths = Set(involved.map(\.path))
+        return local.moveQueues.withLock { queues in
+            if queues[paths] == nil { queues[paths] = local.environment.makeSeparatePool(for: .logChanges) }
+            return queues[paths]
+        }
+    }
+
+    /// The log directories that the move, and the cancellation of the current one, would touch.
+    private func directories(moving id: TopicPartition, to path: String) -> [LogDirectory] {
+        let current = local.state.withLock { [$0.replicas[id]?.directory, $0.futures.byPartition[id]?.logDirectory] }
+        return current.compactMap { $0 } + local.directories.filter { $0.path == path }
     }
 
     private func beginMoveLocked(_ id: TopicPartition, path: String) throws(StorageError) -> ErrorCode {

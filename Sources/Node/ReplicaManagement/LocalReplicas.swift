@@ -130,6 +130,8 @@ package final class LocalReplicas: Sendable {
     let state = Mutex(State())
     /// Held while starting a directory move and while swapping its logs.
     let moveLocks = PartitionLocks()
+    /// The queues for move requests, by the paths of the log directories that a request touches.
+    let moveQueues = Mutex<[Set<String>: any Pool]>([:])
     let logger: Logger
     /// The cache of open files of sealed segments.
     package let handles: SegmentHandles

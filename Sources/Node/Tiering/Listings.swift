@@ -340,7 +340,7 @@ final class Listings {
         let local = service.local
         let replica = entry.replica
         let context = service.context
-        context.runOnPool(for: .logChanges) {
+        context.run(on: local.work(in: replica.directory).logChanges) {
             Result { () throws(StorageError) in try local.resumeAfterTieredRecords(replica, beginning: initialState) }
         } completion: { result in
             if case .failure(let error) = result {

@@ -6,6 +6,7 @@ from amqp_fixtures import connect, make_amqp  # noqa: F401
 from bucket_fixtures import create, key, make_tiered, offset, read, send, store, wait_until_offloaded  # noqa: F401
 from command_line import martlet
 from confluent_kafka.admin import AdminClient, NewTopic
+from cost_fixtures import Peer, array, text
 from disk_faults import FaultyDisk
 from harness import until
 from kafka.admin import KafkaAdminClient
@@ -72,6 +73,18 @@ def test_replica_moves(broker, disk, tmp_path, part):
     assert move(broker, "t", tmp_path / "first") is NoError
     until((tmp_path / "first/t-0").is_dir, 60)
     disk.syncs_hang = 0
+    until((tmp_path / "hung/stuck-0").is_dir, 60)
+
+
+def test_move_requests_beside_one_that_hangs(broker, disk, tmp_path):
+    request = array(text(str(tmp_path / "hung")) + array(text("stuck") + array(bytes(4))))
+    peer = Peer(broker.port)
+    hang(disk, broker, "-future", lambda: peer.send(34, 1, request))
+    assert move(broker, "stuck", tmp_path / "hung") is KafkaStorageError
+    assert move(broker, "t", tmp_path / "first") is NoError
+    until((tmp_path / "first/t-0").is_dir, 60)
+    disk.syncs_hang = 0
+    assert peer.read_response()[-2:] == bytes(2)
     until((tmp_path / "hung/stuck-0").is_dir, 60)
 
 

@@ -410,7 +410,7 @@ final class PartitionCopier {
     /// Hides the fillers and records below the offset at which copying began. Like DeleteRecords, it syncs them first.
     private func raiseLogStart() {
         guard let start = stored.start, start > replica.log.startOffset, start <= replica.highWatermark else { return }
-        mirror.context.node.environment.pool(for: .logChanges).run { [replica] in
+        mirror.context.replicas.local.work(in: replica.directory).logChanges.run { [replica] in
             if (try? replica.log.sync()) != nil { replica.advanceStart(to: min(start, replica.highWatermark)) }
         }
     }
