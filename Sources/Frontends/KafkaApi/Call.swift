@@ -256,8 +256,7 @@ package final class Call: Caller {
 
     /// Closes the connection, as Kafka does when no response can express the error.
     package func closeConnection(_ reason: String) {
-        guard complete() else { return }
-        recordTimes()
+        if complete() { recordTimes() }
         session.connection.close(reason)
     }
 

@@ -108,13 +108,16 @@ package final class AppendOperation {
         case .valid(let batch, let replica): append(batch, replica: replica, part: part)
         case .failed(let failure): fail(part, failure: failure)
         case .deferred(let bytes, let validator, let replica):
-            let validation = DeferredValidation(context: context, caller: caller, bytes: bytes, batchCount: partCount)
+            let validation = DeferredValidation(
+                context: context, caller: caller, bytes: bytes, batchCount: partCount,
+                deadline: acks == 0 ? nil : context.loop.now + .milliseconds(max(timeoutMs, 1000)))
             validation.start(validator) { result, grant in
                 // A part that has timed out may never report again, and must not hold up the other parts.
                 if let grant, self.parts[part].result == nil {
                     self.rewriteMemory = (self.rewriteMemory ?? [:]).merging([part: grant]) { $1 }
                 }
                 switch result {
+                case nil: self.fail(part, failure: .timedOut)
                 case .success(let batch): self.append(batch, replica: replica, part: part)
                 case .failure(let error): self.fail(part, error: error, replica: replica)
                 }

@@ -35,6 +35,8 @@ package protocol Caller: AnyObject {
     /// Holds back the client's later requests until a matching `resumeConnection`. Calls nest.
     func pauseConnection()
     func resumeConnection()
+    /// Closes the connection and drops the client's later requests, even if this one has been answered.
+    func closeConnection(_ reason: String)
 }
 
 /// The caller for operations that the broker starts itself.
@@ -50,6 +52,7 @@ package final class InternalCaller: Caller {
     package func resumeWork(_ work: () -> Void) { work() }
     package func pauseConnection() {}
     package func resumeConnection() {}
+    package func closeConnection(_ reason: String) {}
 
     package func runOnPool<Value: Sendable>(
         for workload: Workload?, _ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void

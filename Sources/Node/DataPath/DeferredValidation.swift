@@ -1,10 +1,12 @@
 // Validates a produced batch on the thread pool, while the client's later requests wait.
 //
 // A request is admitted at its compressed size. If its batch must be rewritten and turns out to be large, it waits for
-// the memory budget, and is then validated again.
+// the memory budget, and is then validated again. If the request times out first, its connection is closed: after an
+// error response, the client's later batches would overtake the retry.
 //
 // Owner: the event loop of the client's connection.
 
+import Basics
 import Bytes
 import Configuration
 import Environment
@@ -27,9 +29,11 @@ struct DeferredValidation {
     let bytes: ByteSlice?
     /// The number of batches in the request.
     let batchCount: Int
+    /// When the client gives up. Nil for acks=0, which is never retried.
+    let deadline: Instant?
 
-    /// The caller must keep the grant until the batch is written.
-    func start(_ validator: ProduceBatchValidator, completion: @escaping (Outcome, MemoryGrant?) -> Void) {
+    /// The outcome is nil after a timeout. The caller must keep the grant until the batch is written.
+    func start(_ validator: ProduceBatchValidator, completion: @escaping (Outcome?, MemoryGrant?) -> Void) {
         let budget = context.node.memory.limit
         let maxBytes = max(
             DeferredValidation.alwaysAllowedBytes, validator.topic.configuration.maxMessageBytes,
@@ -41,7 +45,16 @@ struct DeferredValidation {
                 return completion(outcome, nil)
             }
             caller.pauseConnection()
-            context.memoryGrants.reserve(DeferredValidation.copiesPerRewrite * size, for: .rewrites) { grant in
+            let memory = DeferredValidation.copiesPerRewrite * size
+            context.memoryGrants.reserve(memory, for: .rewrites, until: deadline) { grant in
+                guard let grant else {
+                    caller.closeConnection(
+                        """
+                        a produce request timed out waiting for memory to decompress \(size) bytes; send smaller \
+                        batches, or raise martlet.memory.budget.bytes
+                        """)
+                    return completion(nil, nil)
+                }
                 run(validator) { completion($0, grant) }
                 caller.resumeConnection()
             }

@@ -9,8 +9,14 @@ import Basics
 package import Environment
 
 package final class MemoryGrantQueue {
+    private struct Request {
+        let id: Int
+        let bytes: Int
+        let start: (MemoryGrant) -> Void
+    }
+
     private final class Waiters {
-        var requests: Deque<(bytes: Int, start: (MemoryGrant) -> Void)> = []
+        var requests: Deque<Request> = []
         /// The latest grant beyond the budget.
         weak var overdraft: MemoryGrant?
     }
@@ -20,6 +26,7 @@ package final class MemoryGrantQueue {
     private let budget: MemoryBudget
     private let loop: any EventLoop
     private let waitersByUse = MemoryBudget.Use.allCases.map { _ in Waiters() }
+    private var nextId = 0
     private lazy var timer = EarliestTimer(on: loop) { [weak self] in self?.serve() }
 
     init(_ budget: MemoryBudget, on loop: any EventLoop) {
@@ -31,8 +38,24 @@ package final class MemoryGrantQueue {
     package func reserve(_ bytes: Int, for use: MemoryBudget.Use, start: @escaping (MemoryGrant) -> Void) {
         let waiters = waitersByUse[use.rawValue]
         if waiters.requests.isEmpty || bytes == 0, let grant = tryGrant(bytes, for: use) { return start(grant) }
-        waiters.requests.append((bytes, start))
+        waiters.requests.append(Request(id: nextId, bytes: bytes, start: start))
+        nextId += 1
         timer.set(loop.now + MemoryBudget.retryDelay)
+    }
+
+    /// Like `reserve`, but leaves the queue at `deadline` and calls `start` with nil.
+    func reserve(
+        _ bytes: Int, for use: MemoryBudget.Use, until deadline: Instant?, start: @escaping (MemoryGrant?) -> Void
+    ) {
+        guard let deadline else { return reserve(bytes, for: use, start: start) }
+        let expiry = loop.schedule(at: deadline) { [waiters = waitersByUse[use.rawValue], id = nextId] in
+            waiters.requests.removeAll { $0.id == id }
+            start(nil)
+        }
+        reserve(bytes, for: use) { [loop] grant in
+            loop.cancel(expiry)
+            start(grant)
+        }
     }
 
     /// Releases the grant except for `bytes`, and wakes the waiting tasks.

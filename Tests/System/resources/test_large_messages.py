@@ -11,6 +11,7 @@ from bulk_amqp import BulkClient, message
 from command_line import martlet, read_metrics
 from confluent_kafka import KafkaError, Producer
 from cost_fixtures import Peer, array, data, text
+from disk_faults import FaultyDisk
 from harness import until
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
@@ -84,6 +85,35 @@ def test_one_request_with_delayed_records_is_expanded_in_bounded_memory(node, co
     errors = [error for _, error, _, _ in struct.iter_unpack(">ihqq", response[11:-4])]
     assert expected in errors
     assert peak_mib(node) < 50
+
+
+def test_a_batch_that_times_out_waiting_for_memory_is_not_written_later(make_broker, tmp_path):
+    def request(topic, values, acks=1, timeout_ms=3_600_000):
+        builder = DefaultRecordBatchBuilder(2, DefaultRecordBatchBuilder.CODEC_GZIP, False, -1, -1, -1, 1 << 30)
+        for offset, value in enumerate(values):
+            builder.append(offset, None, None, value, [])
+        return struct.pack(">hhi", -1, acks, timeout_ms) + array(text(topic) + array(bytes(4) + data(bytes(builder.build()))))
+
+    disk = FaultyDisk(tmp_path, tmp_path)
+    node = make_broker("martlet.memory.budget.bytes=16000000", "compression.type=lz4", "martlet.threads=1",
+                       "martlet.disk.stall.timeout.ms=3600000", environment=disk.environment)
+    for topic in "stuck", "t":
+        martlet(node, "topic", "create", topic, "-c", "segment.ms=1")
+        martlet(node, "produce", topic, input="first\n")
+    padding = b" " * 3_000_000
+    holder, patient, impatient = (Peer(node.port) for _ in range(3))
+    disk.only("/stuck-0/")
+    disk.writes_hang = 1
+    holder.send(0, 3, request("stuck", [padding]))
+    until(lambda: any(value for name, value in read_metrics(node).items() if "rewrites" in name))
+    patient.send(0, 3, request("t", [b"never-retried", padding], acks=0, timeout_ms=1))
+    impatient.send(0, 3, request("t", [b"abandoned", padding], timeout_ms=1))
+    impatient.send(0, 3, request("t", [b"overtaking"]))
+    with contextlib.suppress(ConnectionResetError):
+        assert impatient.stream.read(1) == b""
+    disk.writes_hang = 0
+    patient.send_request(0, 3, request("t", [b"last", padding]))
+    assert martlet(node, "consume", "t", "-e").stdout.split() == ["first", "never-retried", "last"]
 
 
 def test_large_compressed_batches_are_expanded_in_turn(node):
