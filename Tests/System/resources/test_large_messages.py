@@ -18,6 +18,7 @@ from kafka.record.default_records import DefaultRecordBatchBuilder
 # Queue names that four event loops place on one loop each, and on the first loop.
 SPREAD_QUEUES = ["q11", "q7", "q1", "q0"]
 FIRST_LOOP_QUEUES = ["q11", "q19", "q23", "q27", "q34", "q36"]
+DELAYED = [("martlet-delay", b"1h")]
 
 
 @pytest.fixture
@@ -67,11 +68,10 @@ def test_a_batch_that_is_too_large_to_rewrite_is_not_expanded(node, codec):
     assert peak_mib(node) < 50
 
 
-def delayed_batch(sizes):
-    """Returns a gzip batch whose first record is delayed."""
+def gzip_batch(values, first_headers):
     builder = DefaultRecordBatchBuilder(2, DefaultRecordBatchBuilder.CODEC_GZIP, False, -1, -1, -1, 1 << 30)
-    for offset, size in enumerate(sizes):
-        builder.append(offset, None, None, bytes(size), [] if offset else [("martlet-delay", b"1h")])
+    for offset, value in enumerate(values):
+        builder.append(offset, None, None, value, [] if offset else first_headers)
     return bytes(builder.build())
 
 
@@ -79,7 +79,7 @@ def delayed_batch(sizes):
     ("producer", 1, [900_000] * 100, KafkaError.MSG_SIZE_TOO_LARGE), ("uncompressed", 150, [900_000], KafkaError.NO_ERROR)])
 def test_one_request_with_delayed_records_is_expanded_in_bounded_memory(node, codec, partitions, sizes, expected):
     martlet(node, "topic", "create", "t", "--partitions", str(partitions), "-c", f"compression.type={codec}")
-    batch = data(delayed_batch(sizes))
+    batch = data(gzip_batch(map(bytes, sizes), DELAYED))
     topic = text("t") + array(*(struct.pack(">i", index) + batch for index in range(partitions)))
     response = Peer(node.port).send_request(0, 3, struct.pack(">hhi", -1, -1, 60_000) + array(topic))
     errors = [error for _, error, _, _ in struct.iter_unpack(">ihqq", response[11:-4])]
@@ -88,32 +88,29 @@ def test_one_request_with_delayed_records_is_expanded_in_bounded_memory(node, co
 
 
 def test_a_batch_that_times_out_waiting_for_memory_is_not_written_later(make_broker, tmp_path):
-    def request(topic, values, acks=1, timeout_ms=3_600_000):
-        builder = DefaultRecordBatchBuilder(2, DefaultRecordBatchBuilder.CODEC_GZIP, False, -1, -1, -1, 1 << 30)
-        for offset, value in enumerate(values):
-            builder.append(offset, None, None, value, [])
-        return struct.pack(">hhi", -1, acks, timeout_ms) + array(text(topic) + array(bytes(4) + data(bytes(builder.build()))))
+    def request(values, acks=1, timeout_ms=3_600_000, headers=()):
+        return struct.pack(">hhi", -1, acks, timeout_ms) + array(text("t") + array(bytes(4) + data(gzip_batch(values, headers))))
 
     disk = FaultyDisk(tmp_path, tmp_path)
     node = make_broker("martlet.memory.budget.bytes=16000000", "compression.type=lz4", "martlet.threads=1",
                        "martlet.disk.stall.timeout.ms=3600000", environment=disk.environment)
-    for topic in "stuck", "t":
-        martlet(node, "topic", "create", topic, "-c", "segment.ms=1")
-        martlet(node, "produce", topic, input="first\n")
+    martlet(node, "produce", "t", "--delay", "1h", input="creates the delay log\n")
     padding = b" " * 3_000_000
-    holder, patient, impatient = (Peer(node.port) for _ in range(3))
-    disk.only("/stuck-0/")
-    disk.writes_hang = 1
-    holder.send(0, 3, request("stuck", [padding]))
+    patient, impatient, *holders = (Peer(node.port) for _ in range(14))
+    # A delayed batch keeps its memory until the delay log is synced, or for five seconds.
+    disk.only("delay")
+    disk.syncs_hang = 1
+    for holder in holders:
+        holder.send(0, 3, request([b"delayed", padding], headers=DELAYED))
     until(lambda: any(value for name, value in read_metrics(node).items() if "rewrites" in name))
-    patient.send(0, 3, request("t", [b"never-retried", padding], acks=0, timeout_ms=1))
-    impatient.send(0, 3, request("t", [b"abandoned", padding], timeout_ms=1))
-    impatient.send(0, 3, request("t", [b"overtaking"]))
-    with contextlib.suppress(ConnectionResetError):
+    patient.send(0, 3, request([b"never-retried", padding], acks=0, timeout_ms=1))
+    impatient.send(0, 3, request([b"abandoned", padding], timeout_ms=1))
+    with contextlib.suppress(ConnectionError):
+        impatient.send(0, 3, request([b"overtaking"]))
         assert impatient.stream.read(1) == b""
-    disk.writes_hang = 0
-    patient.send_request(0, 3, request("t", [b"last", padding]))
-    assert martlet(node, "consume", "t", "-e").stdout.split() == ["first", "never-retried", "last"]
+    disk.syncs_hang = 0
+    patient.send_request(0, 3, request([b"last", padding]))
+    assert martlet(node, "consume", "t", "-e").stdout.split() == ["never-retried", "last"]
 
 
 def test_large_compressed_batches_are_expanded_in_turn(node):
