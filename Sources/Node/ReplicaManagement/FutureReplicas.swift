@@ -50,6 +50,8 @@ package struct FutureReplicas: Sendable {
         /// A future replica is never in its replica's log directory. An entry is added only for a replica in service,
         /// and can briefly outlive it.
         fileprivate(set) var byPartition: [TopicPartition: FutureReplica] = [:]
+        /// The log directories that a running `beginMove` touches. `byPartition` lacks a copy that it creates or deletes.
+        fileprivate var busyDirectories: [TopicPartition: [LogDirectory]] = [:]
     }
 
     fileprivate let local: LocalReplicas
@@ -66,6 +68,9 @@ package struct FutureReplicas: Sendable {
     package func beginMove(of id: TopicPartition, to path: String) -> ErrorCode {
         guard !directories(moving: id, to: path).contains(where: \.health.isStalled) else { return .kafkaStorageError }
         return local.moveLocks.withLock(of: id) {
+            let busy = directories(moving: id, to: path)
+            local.state.withLock { $0.futures.busyDirectories[id] = busy }
+            defer { local.state.withLock { $0.futures.busyDirectories[id] = nil } }
             do throws(StorageError) {
                 return try beginMoveLocked(id, path: path)
             } catch {
@@ -89,10 +94,13 @@ package struct FutureReplicas: Sendable {
         }
     }
 
-    /// The log directories that the move, and the cancellation of the current one, would touch.
+    /// The log directories that the move, and the cancellation of the current one, would touch or wait for.
     private func directories(moving id: TopicPartition, to path: String) -> [LogDirectory] {
-        let current = local.state.withLock { [$0.replicas[id]?.directory, $0.futures.byPartition[id]?.logDirectory] }
-        return current.compactMap { $0 } + local.directories.filter { $0.path == path }
+        let current = local.state.withLock { state -> [LogDirectory] in
+            let used = [state.replicas[id]?.directory, state.futures.byPartition[id]?.logDirectory]
+            return used.compactMap { $0 } + (state.futures.busyDirectories[id] ?? [])
+        }
+        return current + local.directories.filter { $0.path == path }
     }
 
     private func beginMoveLocked(_ id: TopicPartition, path: String) throws(StorageError) -> ErrorCode {
