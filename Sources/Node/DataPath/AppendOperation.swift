@@ -109,7 +109,7 @@ package final class AppendOperation {
         case .failed(let failure): fail(part, failure: failure)
         case .deferred(let bytes, let validator, let replica):
             let validation = DeferredValidation(
-                context: context, caller: caller, bytes: bytes, batchCount: partCount,
+                context: context, caller: caller, replica: replica, bytes: bytes, batchCount: partCount,
                 deadline: acks == 0 ? nil : context.loop.now + .milliseconds(max(timeoutMs, 1000)))
             validation.start(validator) { result, grant in
                 // A part that has timed out may never report again, and must not hold up the other parts.

@@ -11,6 +11,7 @@ import Bytes
 import Configuration
 import Environment
 import MetadataService
+import Partitions
 import Records
 import ReplicaManagement
 
@@ -23,9 +24,11 @@ struct DeferredValidation {
     private static let alwaysAllowedBytes = DelayedBatch.maxBytes / 4
     /// The decompression buffer grows by doubling, and is then copied into the new batch.
     private static let copiesPerRewrite = 3
+    private static let stallCheckInterval = Duration.milliseconds(250)
 
     let context: LoopContext
     let caller: any Caller
+    let replica: Partition
     let bytes: ByteSlice?
     /// The number of batches in the request.
     let batchCount: Int
@@ -45,20 +48,51 @@ struct DeferredValidation {
                 return completion(outcome, nil)
             }
             caller.pauseConnection()
-            let memory = DeferredValidation.copiesPerRewrite * size
-            context.memoryGrants.reserve(memory, for: .rewrites, until: deadline) { grant in
+            reserve(DeferredValidation.copiesPerRewrite * size) { grant in
                 guard let grant else {
-                    caller.closeConnection(
-                        """
-                        a produce request timed out waiting for memory to decompress \(size) bytes; send smaller \
-                        batches, or raise martlet.memory.budget.bytes
-                        """)
+                    caller.closeConnection(timeoutReason(size: size))
                     return completion(nil, nil)
                 }
-                run(validator) { completion($0, grant) }
+                run(validator) { outcome in
+                    // `DelaySplit` expands a batch again.
+                    if case .success(let batch) = outcome, !batch.hasDelay { grant.resize(to: batch.bytes.count) }
+                    DeferredValidation.release(grant, onStallOf: replica, context: context)
+                    completion(outcome, grant)
+                }
                 caller.resumeConnection()
             }
         }
+    }
+
+    private var isStalled: Bool { context.replicas.local.isStalled(replica) }
+
+    /// Waits until there is memory and the replica's disk is not stalled. The grant is nil after the deadline.
+    private func reserve(_ size: Int, completion: @escaping (MemoryGrant?) -> Void) {
+        context.memoryGrants.reserve(size, for: .rewrites, until: deadline) { grant in
+            guard let grant, isStalled else { return completion(grant) }
+            context.memoryGrants.release(grant)
+            let retryAt = context.loop.now + DeferredValidation.stallCheckInterval
+            if let deadline, deadline < retryAt { return completion(nil) }
+            _ = context.loop.schedule(at: retryAt) { reserve(size, completion: completion) }
+        }
+    }
+
+    /// Keeps a batch that waits for a stalled disk from blocking the rewrites for other disks. The uncounted memory is
+    /// bounded, because `reserve` admits no further batches for that disk.
+    private static func release(_ grant: MemoryGrant, onStallOf replica: Partition, context: LoopContext) {
+        _ = context.loop.schedule(at: context.loop.now + stallCheckInterval) { [weak grant] in
+            guard let grant else { return }
+            guard !context.replicas.local.isStalled(replica) else { return context.memoryGrants.release(grant) }
+            release(grant, onStallOf: replica, context: context)
+        }
+    }
+
+    private func timeoutReason(size: Int) -> String {
+        guard !isStalled else { return "a produce request timed out waiting for the stalled disk of \(replica.id)" }
+        return """
+            a produce request timed out waiting for memory to decompress \(size) bytes; send smaller batches, or raise \
+            martlet.memory.budget.bytes
+            """
     }
 
     private func run(_ validator: ProduceBatchValidator, completion: @escaping (Outcome) -> Void) {

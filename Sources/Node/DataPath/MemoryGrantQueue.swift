@@ -2,6 +2,7 @@
 //
 // A task must ask for all of its memory at once: tasks that held one grant while waiting for another could deadlock.
 // Each use may have one small grant beyond the budget, so that callers who do not queue cannot starve those who do.
+// Rewrites get none: they all queue, and the overdrafts of many loops would starve the large ones.
 //
 // Owner: the event loop.
 
@@ -68,7 +69,7 @@ package final class MemoryGrantQueue {
         let grant = MemoryGrant(budget, use: use)
         if bytes == 0 || grant.tryGrow(by: bytes) { return grant }
         let waiters = waitersByUse[use.rawValue]
-        guard bytes <= budget.limit / 16, waiters.overdraft?.byteCount ?? 0 == 0 else { return nil }
+        guard use != .rewrites, bytes <= budget.limit / 16, waiters.overdraft?.byteCount ?? 0 == 0 else { return nil }
         grant.resize(to: bytes)
         waiters.overdraft = grant
         return grant

@@ -3,6 +3,7 @@ import contextlib
 import pathlib
 import socket
 import struct
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -12,8 +13,8 @@ from command_line import martlet, read_metrics
 from confluent_kafka import KafkaError, Producer
 from cost_fixtures import Peer, array, data, text
 from disk_faults import FaultyDisk
+from gzip_batches import gzip_batch, gzip_request
 from harness import until
-from kafka.record.default_records import DefaultRecordBatchBuilder
 
 # Queue names that four event loops place on one loop each, and on the first loop.
 SPREAD_QUEUES = ["q11", "q7", "q1", "q0"]
@@ -68,13 +69,6 @@ def test_a_batch_that_is_too_large_to_rewrite_is_not_expanded(node, codec):
     assert peak_mib(node) < 50
 
 
-def gzip_batch(values, first_headers):
-    builder = DefaultRecordBatchBuilder(2, DefaultRecordBatchBuilder.CODEC_GZIP, False, -1, -1, -1, 1 << 30)
-    for offset, value in enumerate(values):
-        builder.append(offset, None, None, value, [] if offset else first_headers)
-    return bytes(builder.build())
-
-
 @pytest.mark.parametrize("codec, partitions, sizes, expected", [
     ("producer", 1, [900_000] * 100, KafkaError.MSG_SIZE_TOO_LARGE), ("uncompressed", 150, [900_000], KafkaError.NO_ERROR)])
 def test_one_request_with_delayed_records_is_expanded_in_bounded_memory(node, codec, partitions, sizes, expected):
@@ -88,9 +82,6 @@ def test_one_request_with_delayed_records_is_expanded_in_bounded_memory(node, co
 
 
 def test_a_batch_that_times_out_waiting_for_memory_is_not_written_later(make_broker, tmp_path):
-    def request(values, acks=1, timeout_ms=3_600_000, headers=()):
-        return struct.pack(">hhi", -1, acks, timeout_ms) + array(text("t") + array(bytes(4) + data(gzip_batch(values, headers))))
-
     disk = FaultyDisk(tmp_path, tmp_path)
     node = make_broker("martlet.memory.budget.bytes=16000000", "compression.type=lz4", "martlet.threads=1",
                        "martlet.disk.stall.timeout.ms=3600000", environment=disk.environment)
@@ -101,16 +92,36 @@ def test_a_batch_that_times_out_waiting_for_memory_is_not_written_later(make_bro
     disk.only("delay")
     disk.syncs_hang = 1
     for holder in holders:
-        holder.send(0, 3, request([b"delayed", padding], headers=DELAYED))
+        holder.send(0, 3, gzip_request("t", [b"delayed", padding], headers=DELAYED))
     until(lambda: any(value for name, value in read_metrics(node).items() if "rewrites" in name))
-    patient.send(0, 3, request([b"never-retried", padding], acks=0, timeout_ms=1))
-    impatient.send(0, 3, request([b"abandoned", padding], timeout_ms=1))
+    patient.send(0, 3, gzip_request("t", [b"never-retried", padding], acks=0, timeout_ms=1))
+    impatient.send(0, 3, gzip_request("t", [b"abandoned", padding], timeout_ms=1))
     with contextlib.suppress(ConnectionError):
-        impatient.send(0, 3, request([b"overtaking"]))
+        impatient.send(0, 3, gzip_request("t", [b"overtaking"]))
         assert impatient.stream.read(1) == b""
     disk.syncs_hang = 0
-    patient.send_request(0, 3, request([b"last", padding]))
+    patient.send_request(0, 3, gzip_request("t", [b"last", padding]))
     assert martlet(node, "consume", "t", "-e").stdout.split() == ["never-retried", "last"]
+
+
+def test_small_rewrites_on_many_loops_do_not_starve_a_large_one(make_broker):
+    def keep_sending(peer):
+        while not is_done.is_set():
+            peer.send_request(0, 3, small)
+            served.append(peer)
+
+    node = make_broker("martlet.memory.budget.bytes=120000000", "martlet.threads=16", "martlet.pool.threads=1")
+    martlet(node, "topic", "create", "t", "-c", "compression.type=lz4")
+    small, large = (gzip_request("t", [bytes(size)], timeout_ms=60_000) for size in (2_400_000, 4_000_000))
+    peers, served, is_done = [Peer(node.port) for _ in range(32)], [], threading.Event()
+    with ThreadPoolExecutor(len(peers)) as pool:
+        senders = pool.map(keep_sending, peers)
+        try:
+            until(lambda: len(served) > len(peers))
+            assert Peer(node.port).send_request(0, 3, large)[-22:-20] == bytes(2)
+        finally:
+            is_done.set()
+        list(senders)
 
 
 def test_large_compressed_batches_are_expanded_in_turn(node):

@@ -8,6 +8,7 @@ from command_line import martlet
 from confluent_kafka.admin import AdminClient, NewTopic
 from cost_fixtures import Peer, array, text
 from disk_faults import FaultyDisk
+from gzip_batches import gzip_request
 from harness import until
 from kafka.admin import KafkaAdminClient
 from kafka.errors import KafkaStorageError, NoError
@@ -49,7 +50,8 @@ def stall(disk, broker):
 @pytest.fixture
 def broker(make_broker, disk, tmp_path):
     broker = make_broker(*settings(tmp_path, "first", "second", "hung"), "num.replica.alter.log.dirs.threads=1",
-                         "martlet.pool.threads=1", "log.retention.check.interval.ms=50", environment=disk.environment)
+                         "martlet.pool.threads=1", "log.retention.check.interval.ms=50", "martlet.memory.budget.bytes=16000000",
+                         environment=disk.environment)
     for topic in "stuck", "t":
         martlet(broker, "produce", topic, input="value\n")
     assert (tmp_path / "first/stuck-0").is_dir() and (tmp_path / "second/t-0").is_dir()
@@ -80,12 +82,34 @@ def test_move_requests_beside_one_that_hangs(broker, disk, tmp_path):
     request = array(text(str(tmp_path / "hung")) + array(text("stuck") + array(bytes(4))))
     peer = Peer(broker.port)
     hang(disk, broker, "-future", lambda: peer.send(34, 1, request))
-    assert move(broker, "stuck", tmp_path / "hung") is KafkaStorageError
+    for target in "hung", "first", "second":
+        assert move(broker, "stuck", tmp_path / target) is KafkaStorageError
     assert move(broker, "t", tmp_path / "first") is NoError
     until((tmp_path / "first/t-0").is_dir, 60)
     disk.syncs_hang = 0
     assert peer.read_response()[-2:] == bytes(2)
     until((tmp_path / "hung/stuck-0").is_dir, 60)
+
+
+def test_rewrites_beside_those_for_a_hung_swap(broker, disk, tmp_path):
+    def write(topic):
+        peer = Peer(broker.port)
+        peer.send(0, 3, gzip_request(topic, [bytes(3_000_000)]))
+        return peer
+
+    for topic in "stuck", "t":
+        martlet(broker, "topic", "set", topic, "compression.type=uncompressed", "max.message.bytes=4000000", "-y")
+    disk.only("-future/copy-complete")
+    disk.syncs_hang = 1
+    before = disk.syncs
+    move(broker, "stuck", tmp_path / "hung")
+    until(lambda: disk.syncs > before)
+    waiting = [write("stuck") for _ in range(30)]
+    stall(disk, broker)
+    assert write("t").read_response()[-22:-20] == bytes(2)
+    assert broker.resident_kib("RssAnon") < 60_000
+    disk.syncs_hang = 0
+    assert {peer.read_response()[-22:-20] for peer in waiting} == {bytes(2)}
 
 
 def test_retention_in_the_source_directory_of_a_hung_swap(broker, disk, tmp_path):
