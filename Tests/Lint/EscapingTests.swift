@@ -17,8 +17,8 @@ import Testing
             pattern:
                 #"(\$0 [!=]= |(?<!joined\()separator: |firstIndex\(of: |contains\(|components\(separatedBy: )\#(Self.delimiter)"#
         )
-        for file in Tree.swift("Sources") {
-            for (index, line) in file.lines.enumerated() where !Self.isAllowed(file.path) {
+        for file in Tree.sources where !Self.isAllowed(file.path) {
+            for (index, line) in file.lines.enumerated() where line.contains("\"") {
                 let range = NSRange(line.startIndex..., in: line)
                 #expect(
                     replacement.firstMatch(in: line, range: range) == nil,
@@ -35,7 +35,7 @@ import Testing
 
     @Test func `no switch over characters matches a delimiter`() throws {
         let casePattern = try NSRegularExpression(pattern: #"^\s*case .*\#(Self.delimiter)(,|:)"#)
-        for file in Tree.swift("Sources") where !Self.isAllowed(file.path) {
+        for file in Tree.sources where !Self.isAllowed(file.path) {
             for (index, line) in file.lines.enumerated() {
                 guard casePattern.firstMatch(in: line, range: NSRange(line.startIndex..., in: line)) != nil else {
                     continue

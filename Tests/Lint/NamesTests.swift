@@ -37,11 +37,11 @@ import Testing
 
     @Test func `every declaration is used`() {
         var uses: [Substring: Int] = [:]
-        for file in Tree.swift("Sources") + Tree.swift("Tests") + Tree.swift("Tools") {
+        for file in Tree.sources + Tree.swift("Tests") + Tree.swift("Tools") {
             for line in file.lines { for token in Self.tokens(Self.code(line)) { uses[token, default: 0] += 1 } }
         }
         // Skip the two modules with declarations that only generated code uses.
-        for file in Tree.swift("Sources") where !["KafkaProtocolCore", "Bytes"].contains(file.module) {
+        for file in Tree.sources where !["KafkaProtocolCore", "Bytes"].contains(file.module) {
             for declaration in Self.declarations(of: file) where !Self.implicitlyUsed.contains(declaration.name) {
                 #expect(
                     uses[Substring(declaration.name)] != 1,

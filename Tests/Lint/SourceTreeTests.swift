@@ -26,7 +26,7 @@ import Testing
     ]
 
     @Test func `a module imports only what the table allows`() {
-        for file in Tree.swift("Sources") {
+        for file in Tree.sources {
             guard Self.modules[file.module] != nil else {
                 Issue.record("\(file.path) is in a module that the table does not have")
                 continue
@@ -40,7 +40,7 @@ import Testing
 
     /// The checks of the standard library and `#if DEBUG` are missing from the optimized builds that simulations use.
     @Test func `simulations run every assertion`() {
-        for file in Tree.swift("Sources") + Tree.swift("Tests/Simulation/Simulator")
+        for file in Tree.sources + Tree.swift("Tests/Simulation/Simulator")
         where file.path != "Sources/Base/Basics/Assertions.swift" {
             let code = file.lines.filter { !$0.drop { $0 == " " }.hasPrefix("//") }
             for text in ["#if DEBUG", "assertionFailure(", "Swift.assert("] {
@@ -52,7 +52,7 @@ import Testing
     }
 
     @Test func `storage and data path modules do not import the Kafka protocol`() {
-        for file in Tree.swift("Sources") where ["Log", "Partitions", "Records", "DataPath"].contains(file.module) {
+        for file in Tree.sources where ["Log", "Partitions", "Records", "DataPath"].contains(file.module) {
             #expect(
                 Set(file.imports).isDisjoint(with: ["KafkaProtocolCore", "KafkaProtocol"]),
                 "\(file.path) imports Kafka's messages")
@@ -92,7 +92,7 @@ import Testing
 
     /// Both callers add the port to the table that the startup log and `martlet doctor` print.
     @Test func `only registered listeners open ports`() {
-        let listeningFiles = Tree.swift("Sources").filter { file in
+        let listeningFiles = Tree.sources.filter { file in
             !["Reactor", "HttpServerIO", "Security"].contains(file.module)
                 && file.lines.contains {
                     $0.contains("HttpServer(") || $0.contains(".listen(") && !$0.contains(".listen()")
@@ -119,7 +119,7 @@ import Testing
             line.split { !$0.isLetter && !$0.isNumber && $0 != "." }.filter { $0.hasPrefix("martlet.") }
                 .map { $0.hasSuffix(".") ? $0.dropLast() : $0 }
         }
-        let files = Tree.swift("Sources")
+        let files = Tree.sources
         // A declaration has the name, or a prefix of names, as a whole string literal.
         let declared = Set(
             files.flatMap(\.lines).filter { $0.contains("\"martlet.") }.flatMap { line in
@@ -140,7 +140,7 @@ import Testing
     }
 
     @Test func `every source file has a header comment`() {
-        for file in Tree.swift("Sources") where !file.path.hasSuffix("Package.swift") {
+        for file in Tree.sources where !file.path.hasSuffix("Package.swift") {
             #expect(file.lines.first?.hasPrefix("//") ?? false, "\(file.path) has no head comment")
         }
     }
@@ -154,7 +154,7 @@ import Testing
     ]
 
     @Test func `the sources contain no banned constructs`() {
-        for file in Tree.swift("Sources") {
+        for file in Tree.sources {
             for (index, line) in file.lines.enumerated() {
                 for (text, modules) in Self.banned where line.contains(text) && !modules.contains(file.module) {
                     Issue.record("\(file.path):\(index + 1) has \(text)")
@@ -164,7 +164,7 @@ import Testing
     }
 
     @Test func `unsafe code is confined to approved modules and files`() {
-        for file in Tree.swift("Sources")
+        for file in Tree.sources
         where !["Bytes", "Reactor", "Security", "HttpClientIO", "HttpServerIO"].contains(file.module) {
             if file.module == "Records", file.path.contains("/Compression/") { continue }
             // Each of these files wraps a library.
@@ -173,7 +173,7 @@ import Testing
             if file.path == "Sources/App/martlet/Build.swift" { continue }
             if file.path == "Sources/Base/Patterns/NamePattern.swift" { continue }
             if file.path == "Sources/Base/Patterns/JavaPattern.swift" { continue }
-            for (index, line) in file.lines.enumerated() {
+            for (index, line) in file.lines.enumerated() where line.contains("unsafe") {
                 let code = line.split(separator: "//", maxSplits: 1, omittingEmptySubsequences: false)[0]
                 // Ignore string literals. After splitting on quotation marks, the even-numbered parts are code.
                 let parts = code.split(separator: "\"", omittingEmptySubsequences: false).enumerated()
@@ -193,8 +193,8 @@ import Testing
             pattern:
                 #"(?<![\w.])U?Int(8|16|32)(\.init\)|\((?!exactly:|clamping:|truncatingIfNeeded:|bitPattern:|ascii:|-?[0-9_x]+\)))"#
         )
-        for file in Tree.swift("Sources") {
-            for (index, line) in file.lines.enumerated() {
+        for file in Tree.sources {
+            for (index, line) in file.lines.enumerated() where line.contains("Int") {
                 let code = line.components(separatedBy: "//")[0]
                 let found = conversion.matches(in: code, range: NSRange(code.startIndex..., in: code)).contains {
                     match in

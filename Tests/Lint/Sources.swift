@@ -12,7 +12,7 @@ struct SourceFile {
 
     /// Modules named in import declarations.
     var imports: [String] {
-        lines.compactMap { line in
+        lines.filter { $0.contains("import") }.compactMap { line in
             let tokens = line.split(separator: " ").map(String.init)
             guard let index = tokens.firstIndex(of: "import"), index <= 2, !line.hasPrefix("//"),
                 tokens.count > index + 1
@@ -28,6 +28,8 @@ struct SourceFile {
 enum Tree {
     static let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
         .deletingLastPathComponent()
+
+    static let sources = swift("Sources")
 
     /// Files under `directory` with one of the extensions, sorted by path.
     static func files(_ directory: String, _ extensions: Set<String>) -> [SourceFile] {

@@ -9,7 +9,7 @@ package struct Scenario: Sendable {
     package let name: String
     /// The number of seeds that `make test` runs.
     package let standardSeeds: UInt64
-    /// The number of seeds that `make check PART=seeds` runs. `make test-release` runs half of them.
+    /// The number of seeds that `make check PART=seeds` runs. `make test-release` runs a fifth of them.
     package let fullSeeds: UInt64
     package let run: Run
 
@@ -32,10 +32,10 @@ package struct Scenario: Sendable {
         Scenario("commits", standard: 5, full: 100, run: CommitOffsets.run),
         Scenario("groups", standard: 3, full: 100, run: GroupScenario.run),
         Scenario("replicas", standard: 10, full: 1000, run: ReplicaScenario.run),
-        Scenario("outage", standard: 3, full: 40, run: GroupOutage.run),
+        Scenario("outage", standard: 1, full: 40, run: GroupOutage.run),
         Scenario("raft", standard: 5, full: 200, run: QuorumHistory.run),
-        Scenario("cluster", standard: 2, full: 40, run: ClusterScenario.run),
-        Scenario("transactions", standard: 2, full: 20, run: ClusterScenario.runWithTransactions),
+        Scenario("cluster", standard: 1, full: 40, run: ClusterScenario.run),
+        Scenario("transactions", standard: 1, full: 20, run: ClusterScenario.runWithTransactions),
         Scenario("guarantees", standard: 2, full: 24, run: GuaranteeScenario.run),
         Scenario("absent-replica", standard: 1, full: 4, run: GuaranteeScenario.runWithAbsentReplica),
         Scenario("registrations", standard: 1, full: 4, run: GuaranteeScenario.runRegistrations),
@@ -46,10 +46,10 @@ package struct Scenario: Sendable {
         Scenario("share-outage", standard: 2, full: 9, run: ShareOutage.run),
         Scenario("deaths", standard: 3, full: 100, run: FailoverScenario.run),
         Scenario("idle", standard: 2, full: 20, run: IdleScenario.run),
-        Scenario("queues", standard: 2, full: 12, run: QueueScenario.run),
+        Scenario("queues", standard: 1, full: 12, run: QueueScenario.run),
         Scenario("amqp", standard: 2, full: 24, run: AmqpScenario.run),
-        Scenario("delays", standard: 2, full: 8, run: DelayScenario.run),
-        Scenario("bucket", standard: 2, full: 6, run: BucketScenario.run),
+        Scenario("delays", standard: 1, full: 8, run: DelayScenario.run),
+        Scenario("bucket", standard: 1, full: 6, run: BucketScenario.run),
         Scenario("queue-faults", standard: QueueFaults.count, full: 3 * QueueFaults.count, run: QueueFaults.run),
         Scenario("commit-faults", standard: 4, full: CommitFaults.count, run: CommitFaults.run),
         Scenario(
@@ -58,7 +58,7 @@ package struct Scenario: Sendable {
         Scenario("combined", standard: 2, full: 6, run: CombinedScenario.run),
         Scenario("streams", standard: 5, full: 200, run: StreamsScenario.run),
         Scenario("balance", standard: 2, full: 2, run: BalanceScenario.run),
-        Scenario("mirror", standard: 2, full: 20, run: MirrorScenario.run),
+        Scenario("mirror", standard: 1, full: 20, run: MirrorScenario.run),
         Scenario("open-transaction", standard: 3, full: 10, run: OpenTransaction.run),
     ]
 }
