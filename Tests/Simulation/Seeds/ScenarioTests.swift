@@ -24,10 +24,14 @@ import Testing
 
     @Test func `durability guarantees hold after a kill or power loss at any disk operation`() throws {
         let crashPoints = UInt64(2 * CrashSweep.operations(of: 1))
-        #expect(crashPoints > 1000)
+        #expect(crashPoints > 1000 && crashPoints <= CrashSweep.seedsPerWorkload)
         // Kills and power losses alternate, so an odd step samples both.
         let seeds = stride(from: 1, through: crashPoints, by: TestLevel.isRelease ? 1 : 101)
         Self.expectNoViolations(try Self.scenario("sweep"), seeds: seeds)
+    }
+
+    @Test func `the crash sweep can start at any seed`() throws {
+        Self.expectNoViolations(try Self.scenario("sweep"), seeds: [2_746_429_018, UInt64.max])
     }
 
     @Test(arguments: TestLevel.seeds(standard: 1, full: 10, from: 0))

@@ -11,15 +11,13 @@ import Synchronization
 
 /// Each seed selects one crash point.
 package enum CrashSweep {
-    /// Runs the crash for `seed`. Each operation takes two seeds, a kill and a power loss; later seeds continue with
-    /// the next workload.
+    /// More than twice the disk operations of a workload.
+    package static let seedsPerWorkload: UInt64 = 10_000
+
+    /// Runs the crash for `seed`. Each operation takes two seeds, a kill and a power loss.
     package static func run(seed: UInt64) -> ProduceAndFetch.SimulationOutcome {
-        var index = Int(seed &- 1)
-        var history: UInt64 = 1
-        while index >= 2 * operations(of: history) {
-            index -= 2 * operations(of: history)
-            history += 1
-        }
+        let history = (seed &- 1) / seedsPerWorkload + 1
+        let index = Int((seed &- 1) % seedsPerWorkload) % (2 * operations(of: history))
         return CrashRun(seed: history, cut: index / 2 + 1, power: index % 2 == 0).run()
     }
 
