@@ -56,9 +56,9 @@ def crash_with_a_stale_replica(brokers, last_leader_stops=False):
 
 
 def awaited(brokers):
-    """Returns the text of each problem that reports a waiting leader."""
+    """Returns each problem of a leader that waits only for broker 3. Broker 4 is awaited too until it has the new epoch."""
     health = martlet(brokers, "cluster", "health", check=False, timeout=60)
-    found = [line for line in health.stdout.splitlines() if "waits for the replica" in line]
+    found = [line for line in health.stdout.splitlines() if "waits for the replica on broker 3" in line]
     assert not found or health.returncode == 11
     return found
 
@@ -100,7 +100,7 @@ def test_leader_waits_for_the_complete_replica_across_restarts(brokers, loss):
     for end in (leader.kill, lambda: stop(leader), lambda: None):
         leader.start()
         problem = until(lambda: [line for line in awaited([stale]) if "t-0" in line])[0]
-        assert "broker 3" in problem and "martlet cluster elect unclean t:0" in problem
+        assert "martlet cluster elect unclean t:0" in problem
         end()
     until(lambda: "martlet cluster elect unclean t:0" in leader.log.read_text())
     complete.start()
