@@ -14,7 +14,7 @@ echo "$call" >>"$CALLS"
 [[ "$call" != *"$FAIL"* ]] || exit 1
 case "$call" in
     *--list*) printf '%s\\n' {" ".join(NAMES)} ;;
-    simulate*) sleep 0.2; echo "1 passed, 0 failed" ;;
+    simulate* | control*) sleep 0.2; echo "1 passed, 0 failed" ;;
     *xctest*) echo "Test run with 1 test passed" ;;
 esac
 """
@@ -25,7 +25,7 @@ def run(tmp_path):
     """Returns a function that runs a script in a copy of the tree, and returns its result and the calls that it made."""
     shutil.copytree(ROOT / "Tools/scripts", tmp_path / "Tools/scripts")
     for path in [*(f"Tools/scripts/{name}" for name in ("build", "install", "fuzz", "mutants", "thread-sanitizer")),
-                 *(f".venv/bin/{name}" for name in ("python3", "make", "swift")), ".build/checked/debug/simulate",
+                 *(f".venv/bin/{name}" for name in ("python3", "make", "swift")), ".build/mutants/.build/control",
                  *(f".build/{build}/{name}" for build in ("release", "quick/release")
                    for name in ("martlet", "simulate", "martletPackageTests.xctest"))]:
         (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
