@@ -164,7 +164,7 @@ def test_restart_with_a_lower_file_limit_serves_some_logs_and_allows_deletion(ma
     limited = tmp_path / "limited"
     limited.write_text(f'#!/bin/sh\nulimit -n 200\nexec {BINARY} "$@"\n')
     limited.chmod(0o755)
-    monkeypatch.setattr("harness.BINARY", limited)
+    monkeypatch.setattr(broker, "program", limited)
     broker.start()
     assert any(run(broker, "consume", name, "-e").stdout == "before\n" for name in "abcdef")
     assert run(broker, "topic", "delete", "many", "-y").returncode == 0

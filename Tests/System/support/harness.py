@@ -88,6 +88,8 @@ def resume_process(process: subprocess.Popen):
 class Broker:
     """A broker process with its own data directory."""
 
+    program = BINARY
+
     def __init__(self, directory: pathlib.Path, settings=(), environment=None):
         self.directory = directory
         self.port = free_port()
@@ -100,7 +102,7 @@ class Broker:
 
     def launch(self):
         """Starts the process without waiting for it to listen."""
-        arguments = [str(BINARY), "broker", "--set", f"listeners=PLAINTEXT://{self.address}",
+        arguments = [str(self.program), "broker", "--set", f"listeners=PLAINTEXT://{self.address}",
                      "--set", f"log.dirs={self.directory}"]
         for setting in self.settings:
             arguments += ["--set", setting]

@@ -16,6 +16,8 @@ SHORT_SESSION = {"broker.session.timeout.ms": 3000}
 class Node:
     """A broker in a cluster. If it is given a controller port, it is also a controller."""
 
+    program = BINARY
+
     def __init__(self, number, directory, cluster, port, controller=None, **settings):
         self.number = number
         self.address = f"127.0.0.1:{port}"
@@ -43,8 +45,8 @@ class Node:
 
     def start(self):
         self.log_start = self.log.stat().st_size if self.log.exists() else 0
-        self.process = subprocess.Popen([str(BINARY), "broker", *self.flags], stderr=open(self.log, "ab"), stdin=subprocess.DEVNULL,
-                                        env=os.environ | self.environment)
+        self.process = subprocess.Popen([str(self.program), "broker", *self.flags], stderr=open(self.log, "ab"),
+                                        stdin=subprocess.DEVNULL, env=os.environ | self.environment)
 
     def kill(self):
         self.process.kill()

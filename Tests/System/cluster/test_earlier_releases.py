@@ -1,0 +1,237 @@
+"""Upgrades from the programs of earlier releases. MARTLET_RELEASES lists their paths, oldest first, separated by spaces."""
+import contextlib
+import itertools
+import os
+import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pika
+import pytest
+from amqp_cluster_fixtures import AmqpCluster, address, stop
+from amqp_fixtures import connect, drain
+from command_line import martlet, read_metrics
+from confluent_kafka import Consumer, TopicPartition
+from harness import BINARY, Broker, free_port, until
+from history import Writer, find_anomalies
+from java_programs import java_command
+from jms_fixtures import PROGRAMS
+from mirror_fixtures import (
+    ISOLATION_LEVELS,
+    Mirror,
+    assert_same_records,
+    begin_transaction,
+    create_topic,
+    producer,
+    records,
+    send,
+    topic_settings,
+    values,
+)
+from remoting_client import COMMIT, ROLLBACK, Client
+
+RELEASES = os.environ.get("MARTLET_RELEASES", "").split()
+NUMBERS = [str(number) for number in range(100)]
+JMS_MESSAGES = 9000
+
+pytestmark = [pytest.mark.release, pytest.mark.skipif(not RELEASES, reason="needs MARTLET_RELEASES"),
+              pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")]
+
+
+@contextlib.contextmanager
+def running(program, directory, *settings):
+    broker = Broker(directory, settings)
+    broker.program = program
+    try:
+        yield broker.start()
+    finally:
+        broker.kill()
+
+
+def has_command(program, name):
+    return f"\n  {name} " in subprocess.run([program, "--help"], capture_output=True, text=True, check=True).stdout
+
+
+# Stored data
+
+def group_client(broker):
+    return contextlib.closing(Consumer({"bootstrap.servers": broker.address, "group.id": "billing"}))
+
+
+@pytest.mark.parametrize("end", [stop, Broker.kill], ids=["stopped", "killed"])
+@pytest.mark.parametrize("program", RELEASES, ids=os.path.basename)
+def test_topics_and_offsets_open_whole(program, end, tmp_path):
+    with running(program, tmp_path / "data") as old:
+        create_topic(old, "t", 3, segment_bytes=1 << 20)
+        for partition, codec in itertools.product(range(3), ["none", "gzip", "snappy", "lz4", "zstd"]):
+            send(producer(old, compression_type=codec), "t", [os.urandom(1000).hex() for _ in range(300)], partition)
+        for finish in ["commit", "abort"] if has_command(program, "transaction") else []:
+            client = begin_transaction(old)
+            send(client, "t", [finish])
+            getattr(client, f"{finish}_transaction")(60)
+        with group_client(old) as group:
+            group.commit(offsets=[TopicPartition("t", 1, 700)], asynchronous=False)
+        expected = [records(old, "t", level) for level in ISOLATION_LEVELS]
+        end(old)
+    with running(BINARY, tmp_path / "data") as new, group_client(new) as group:
+        assert [records(new, "t", level) for level in ISOLATION_LEVELS] == expected
+        assert group.committed([TopicPartition("t", 1)], 60)[0].offset == 700
+        assert topic_settings(new, "t")["segment.bytes"] == str(1 << 20)
+        assert send(producer(new), "t", ["next"], 2) == [1500]
+
+
+@pytest.mark.parametrize("program", [path for path in RELEASES if has_command(path, "queue")], ids=os.path.basename)
+def test_queues_and_delayed_records_open_whole(program, tmp_path):
+    @contextlib.contextmanager
+    def channel_on(program):
+        port = free_port()
+        with running(program, tmp_path / "data", f"martlet.amqp.listeners=AMQP://127.0.0.1:{port}") as broker:
+            broker.amqp_port = port
+            until(broker.has_all_listeners)
+            with connect(broker) as connection:
+                channel = connection.channel()
+                channel.confirm_delivery()
+                yield broker, channel
+            stop(broker)
+
+    with channel_on(program) as (old, channel):
+        channel.queue_declare("jobs", durable=True)
+        channel.queue_bind("jobs", "amq.topic", "job.#")
+        for body in NUMBERS:
+            channel.basic_publish("amq.topic", "job.old", body)
+        for tag in [channel.basic_get("jobs")[0].delivery_tag for _ in NUMBERS][::2]:
+            channel.basic_ack(tag)
+        send(producer(old), create_topic(old, "later"), NUMBERS, headers={"martlet-delay": "5s"})
+    with channel_on(BINARY) as (new, channel):
+        channel.basic_publish("amq.topic", "job.new", "next")
+        assert drain(channel, "jobs") == [*NUMBERS[1::2], "next"]
+        until(lambda: values(new, "later") == NUMBERS)
+
+
+# Rolling upgrade and rollback
+
+class AmqpTraffic:
+    """Publishes numbers with confirms and consumes every other one, so that a backlog builds up."""
+
+    def __init__(self, cluster):
+        self.cluster, self.stopping = cluster, threading.Event()
+        self.acknowledged, self.received = set(), set()
+        cluster.declare("jobs")
+
+    def run(self):
+        numbers, nodes = itertools.count(), itertools.cycle(self.cluster.nodes)
+        while not self.stopping.wait(0.02):
+            with contextlib.suppress(pika.exceptions.AMQPError), pika.BlockingConnection(address(next(nodes))) as connection:
+                channel = connection.channel()
+                channel.confirm_delivery()
+                for number in itertools.islice(numbers, 100):
+                    channel.basic_publish("", "jobs", str(number), pika.BasicProperties(delivery_mode=2))
+                    self.acknowledged.add(number)
+                    if number % 2 and (delivery := channel.basic_get("jobs"))[0]:
+                        self.received.add(int(delivery[2]))
+                        channel.basic_ack(delivery[0].delivery_tag)
+
+    def lost(self):
+        return self.acknowledged - self.received - set(map(int, drain(self.cluster.channel(self.cluster.nodes[0]), "jobs")))
+
+
+@pytest.fixture
+def old_cluster(tmp_path):
+    cluster = AmqpCluster(tmp_path, has_links=False)
+    cluster.address = cluster.servers
+    for node in cluster.nodes:
+        node.program, node.rocketmq_port = RELEASES[-1], free_port()
+        node.settings["martlet.openwire.listeners"] = f"tcp://127.0.0.1:{free_port()}"
+    try:
+        cluster.start()
+        yield cluster
+    finally:
+        cluster.end()
+
+
+def install(node, program):
+    node.program = program
+    node.settings = {key: value for key, value in node.settings.items() if "rocketmq" not in key}
+    if program == BINARY:
+        node.settings |= {"martlet.rocketmq.listeners": f"tcp://127.0.0.1:{node.rocketmq_port}",
+                          "martlet.rocketmq.shutdown.delay.ms": 0}
+
+
+def has_waiting_feature(node):
+    return any(value for name, value in read_metrics(node).items() if "feature_waiting" in name)
+
+
+def use_new_features(cluster):
+    """Leaves NUMBERS in the queue `committed` and in the topic `rocket`."""
+    until(lambda: not any(map(has_waiting_feature, cluster.nodes)))
+    for queue in "pending", "committed":
+        cluster.declare(queue)
+    with pika.BlockingConnection(address(cluster.nodes[0])) as connection:
+        channel = connection.channel()
+        channel.tx_select()
+        for body in NUMBERS:
+            channel.basic_publish("", "pending", body)
+        channel.tx_commit()
+        for method, _, body in itertools.islice(channel.consume("pending"), len(NUMBERS)):
+            channel.basic_publish("", "committed", body)
+            channel.basic_ack(method.delivery_tag)
+            channel.tx_commit()
+    cluster.make("rocket", 1)
+    with contextlib.closing(Client(cluster.nodes[0].rocketmq_port)) as client:
+        until(lambda: client.queue_count("rocket"))
+        for body in NUMBERS[:-1]:
+            client.send("rocket", body.encode())
+        for body, decision in ("dropped", ROLLBACK), (NUMBERS[-1], COMMIT):
+            client.decide("senders", client.prepare("rocket", "senders", body.encode()), decision)
+        assert [message.body.decode() for message in client.receive("rocket", len(NUMBERS))] == NUMBERS
+
+
+def test_a_cluster_upgrades_and_rolls_back_under_load(old_cluster, tmp_path):
+    def expect(line):
+        assert mover.stdout.readline() == line + "\n", (tmp_path / "mover.log").read_text()[-4000:]
+
+    def restart_each_node(program, end=stop):
+        for node in sorted(cluster.nodes, key=lambda node: node.is_quorum_leader()):
+            expect("moving")
+            end(node)
+            install(node, program)
+            cluster.restart_stopped_nodes()
+            expect("moved")
+            for load in *writers, amqp:
+                before = len(load.acknowledged)
+                until(lambda: len(load.acknowledged) > before)
+            print(file=mover.stdin, flush=True)
+
+    cluster = old_cluster
+    with running(RELEASES[-1], tmp_path / "remote") as remote:
+        cluster.make("outbound", 3)
+        mirrors = [Mirror(cluster).create(remote, create_topic(remote, "inbound")), Mirror(remote).create(cluster, "outbound")]
+        with ThreadPoolExecutor(1) as pool, contextlib.ExitStack() as loads:
+            writers = [Writer(cluster.servers, "outbound", partition, pace=0.01) for partition in range(3)]
+            writers.append(Writer(remote.address, "inbound", 0, pace=0.01))
+            for writer in writers:
+                loads.callback(writer.stop)
+            amqp = AmqpTraffic(cluster)
+            loads.callback(pool.submit(amqp.run).result)
+            loads.callback(amqp.stopping.set)
+            # The program runs one round for each URL.
+            urls = [node.settings["martlet.openwire.listeners"] for node in cluster.nodes] * 3
+            mover = subprocess.Popen(java_command(PROGRAMS / "NumberMover.java", JMS_MESSAGES, *urls), text=True,
+                                     stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=(tmp_path / "mover.log").open("w"))
+            loads.callback(mover.kill)
+
+            restart_each_node(BINARY)
+            use_new_features(cluster)
+            restart_each_node(BINARY, end=lambda node: node.kill())
+            restart_each_node(RELEASES[-1])
+            expect(f"{JMS_MESSAGES} arrived")
+
+        for mirror in mirrors:
+            mirror.wait_until_caught_up()
+        assert find_anomalies(cluster.servers, writers) == []
+        assert assert_same_records(cluster, remote, "outbound") > 0
+    assert not amqp.lost()
+    channel = cluster.channel(cluster.nodes[0])
+    assert drain(channel, "pending") == []
+    assert drain(channel, "committed") == NUMBERS
+    assert martlet(cluster, "consume", "rocket", "-e").stdout.split() == NUMBERS
