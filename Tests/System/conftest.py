@@ -6,7 +6,7 @@ import pytest
 # Failed assertions in support modules show their values, like those in tests.
 pytest.register_assert_rewrite(*(path.stem for path in pathlib.Path(__file__).parent.glob("support/*.py")))
 
-from harness import IS_PRODUCTION_BUILD, Broker  # noqa: E402
+from harness import FULL, IS_PRODUCTION_BUILD, Broker  # noqa: E402
 
 # Fixtures whose tools only `make test-release` installs.
 RELEASE_FIXTURES = {"browser", "prometheus"}
@@ -16,7 +16,10 @@ RELEASE_FIXTURES = {"browser", "prometheus"}
 def pytest_collection_modifyitems(items):
     """Adds the implied markers before `-m` selects tests by them."""
     for item in items:
-        needs_production_build = item.get_closest_marker("production_build") is not None
+        is_long = item.get_closest_marker("long") is not None
+        if is_long and not FULL:
+            item.add_marker(pytest.mark.skip(reason="takes long: run `make check`"))
+        needs_production_build = is_long or item.get_closest_marker("production_build") is not None
         if needs_production_build or RELEASE_FIXTURES & set(item.fixturenames):
             item.add_marker(pytest.mark.release)
         if needs_production_build and not IS_PRODUCTION_BUILD:

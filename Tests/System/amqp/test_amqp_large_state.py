@@ -10,7 +10,7 @@ from queues_fixtures import take
 from share_groups import share_consumer
 
 # ruff: noqa: F811
-SIZES = [70_000, pytest.param(1_000_000, marks=pytest.mark.production_build)]
+SIZES = [70_000, pytest.param(1_000_000, marks=pytest.mark.long)]
 QUEUE = b"\x04jobs"
 
 

@@ -533,7 +533,7 @@ def test_events_page_lists_cluster_changes_with_new_values(shop):
     assert "broker 1" in page and "registered" in page
 
 
-@pytest.mark.skipif(not FULL, reason="takes 10,000 topics")
+@pytest.mark.long
 def test_list_of_ten_thousand_topics_is_paged(make_broker):
     broker = make_broker(SETTING)
     for start in range(0, 10_000, 500):

@@ -10,7 +10,7 @@ import sys
 import pytest
 import yaml
 from debian import PACKAGES, in_chroot, package
-from harness import FULL, ROOT, SUPPORT, free_port, run_as_root, until
+from harness import ROOT, SUPPORT, free_port, run_as_root, until
 from management import Api
 from tls_fixtures import certificates, make_tls_broker  # noqa: F401
 
@@ -48,7 +48,7 @@ def unpack(archive, directory):
     return directory / "bundle/rootfs", tag
 
 
-@pytest.mark.skipif(not FULL, reason="makes both images a second time: set MARTLET_FULL=1")
+@pytest.mark.long
 def test_image_builds_are_reproducible():
     names = ("martlet-image", "martlet-kafka-image")
 

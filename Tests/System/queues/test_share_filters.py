@@ -71,7 +71,7 @@ def test_only_matching_records_are_delivered(broker, settings):
     consumer.close()
 
 
-@pytest.mark.parametrize("count", [30_000, pytest.param(1_000_000, marks=pytest.mark.release)])
+@pytest.mark.parametrize("count", [30_000, pytest.param(1_000_000, marks=pytest.mark.long)])
 def test_a_parked_fetch_reads_past_records_that_do_not_match_and_the_progress_is_stored(broker, count):
     set_filter(broker, "kind = 'wanted'")
     produce(broker.address, range(count))
@@ -84,7 +84,7 @@ def test_a_parked_fetch_reads_past_records_that_do_not_match_and_the_progress_is
     until(lambda: lag(broker) == 0)
 
 
-@pytest.mark.parametrize("count", [10_000, pytest.param(1_000_000, marks=pytest.mark.release)])
+@pytest.mark.parametrize("count", [10_000, pytest.param(1_000_000, marks=pytest.mark.long)])
 def test_every_second_record_matches_while_one_is_held(broker, count):
     set_filter(broker, "odd = 1")
     produce(broker.address, [1])

@@ -11,11 +11,11 @@ import pytest
 import queue_loads
 from admin_listener import send_request
 from bulk_amqp import BulkClient
-from harness import FULL, free_port, until
+from harness import free_port, until
 from management import request
 from memory_cgroup import LimitedBroker, memory_cgroup
 
-pytestmark = [pytest.mark.production_build, pytest.mark.skipif(not FULL, reason="takes eight minutes: run `make check`")]
+pytestmark = pytest.mark.long
 
 SECONDS = 300
 # The time allowed for publishing the backlog that expires while the node is down.

@@ -95,7 +95,7 @@ def send_isolated(broker, message):
         connection.recv(1 << 20)
 
 
-@pytest.mark.production_build
+@pytest.mark.long
 def test_largest_request_of_each_api_has_bounded_cost(counted):
     """Extrapolates from smaller requests, whose cost must grow at most linearly with their size."""
     def cost(request):
@@ -225,7 +225,7 @@ def test_codec_contexts_do_not_retain_large_windows(broker):
     until(lambda: broker.resident_kib() < 60 << 10, 60, "the memory is not given back")
 
 
-@pytest.mark.production_build
+@pytest.mark.long
 def test_create_acls_and_init_producer_id_costs_do_not_grow_with_acl_count(tmp_path):
     settings = [
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true"]
@@ -253,7 +253,7 @@ def test_create_acls_and_init_producer_id_costs_do_not_grow_with_acl_count(tmp_p
         assert all(many < before + 1_000_000 for before, many in zip(few, costs(2))), few
 
 
-@pytest.mark.production_build
+@pytest.mark.long
 def test_share_group_visits_each_partition_once(tmp_path):
     """Loading one share partition's state must not trigger a rescan of all the others."""
     commands = [["topic", "create", "wide", "-p", "1000"], ["group", "set", "workers", "share.auto.offset.reset=earliest"],
@@ -299,7 +299,7 @@ def test_memory_for_concurrent_joins_is_linear_in_member_count(make_broker, kind
     assert broker.resident_kib("VmHWM") - before < 60 << 10
 
 
-@pytest.mark.production_build
+@pytest.mark.long
 def test_join_cost_grows_little_with_group_size(tmp_path):
     """Excludes the target assignment, which is recomputed only periodically."""
     settings = ["offsets.topic.num.partitions=1", "group.share.max.size=1000"]

@@ -6,11 +6,9 @@ import pytest
 from command_line import martlet
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import NewTopic
-from harness import FULL, SUPPORT, pause, resume_process, until
+from harness import SUPPORT, pause, resume_process, until
 from remoting_client import ROLLBACK, Closed, Code, Status, consumer, refused, send_fields
 from rocketmq_fixtures import make_rocketmq  # noqa: F401
-
-only_full = pytest.mark.skipif(not FULL, reason="runs in `make check`")
 
 
 def test_after_a_month_offsets_remain_and_a_half_message_without_a_producer_is_abandoned(make_rocketmq, tmp_path):
@@ -65,7 +63,7 @@ def test_after_a_query_may_have_been_missed_only_new_groups_get_the_end_of_a_que
     assert client.offset(Code.MAX_OFFSET, "orders") == 0
 
 
-@only_full
+@pytest.mark.long
 def test_locks_members_and_connections_expire_unless_they_are_renewed(make_rocketmq):
     broker = make_rocketmq()
     active, silent, name_server_only = (broker.connect().heartbeat(consumer("billing")) for _ in range(3))
@@ -84,7 +82,7 @@ def test_locks_members_and_connections_expire_unless_they_are_renewed(make_rocke
             silent.read_frame()
 
 
-@only_full
+@pytest.mark.long
 def test_a_coordinator_holds_at_most_100000_locks_and_half_messages(make_rocketmq):
     broker = make_rocketmq("martlet.rocketmq.state.topic.num.partitions=1", "martlet.rocketmq.transaction.check.delay.ms=3600000")
     client = broker.connect()
@@ -107,7 +105,7 @@ def test_a_coordinator_holds_at_most_100000_locks_and_half_messages(make_rocketm
     until(is_full, 300)
 
 
-@only_full
+@pytest.mark.long
 def test_a_new_group_does_not_start_at_zero_in_a_queue_with_a_million_messages(make_rocketmq):
     broker = make_rocketmq()
     client = broker.connect()
@@ -119,7 +117,7 @@ def test_a_new_group_does_not_start_at_zero_in_a_queue_with_a_million_messages(m
     assert client.committed("billing", "orders") is None
 
 
-@only_full
+@pytest.mark.long
 def test_a_topic_has_at_most_1024_queues(make_rocketmq):
     broker = make_rocketmq()
     client = broker.connect()
