@@ -195,7 +195,14 @@ def test_backlogs_that_expire_together_are_dead_lettered_in_bounded_memory(make_
     changes = admin.incremental_alter_configs([ConfigResource("topic", topic, incremental_configs=ttl) for topic in topics])
     for change in changes.values():
         change.result(60)
-    until(lambda: b"martlet_share_dead_letters_total 900" in send_request(admin_port(node), "/metrics")[2], 60)
-    # The kernel can reclaim the mapped segments.
-    assert node.resident_kib("VmHWM") - node.resident_kib("RssFile") - before < 20 << 10
+    mapped = []
+
+    def is_done():
+        metrics = send_request(admin_port(node), "/metrics")[2]
+        mapped.append(node.resident_kib("RssFile"))
+        return b"martlet_share_dead_letters_total 900" in metrics
+
+    until(is_done, 60)
+    # The peak includes the mapped segments, which can be unmapped again at any time.
+    assert node.resident_kib("VmHWM") - max(mapped) - before < 20 << 10
     assert values(node, "dlq.queue.q0") == ["x" * 100_000] * 15
