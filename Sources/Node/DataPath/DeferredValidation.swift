@@ -32,7 +32,7 @@ struct DeferredValidation {
     let bytes: ByteSlice?
     /// The number of batches in the request.
     let batchCount: Int
-    /// When the client gives up. Nil for acks=0, which is never retried.
+    /// When the request times out. Nil for acks=0, which is never retried.
     let deadline: Instant?
 
     /// The outcome is nil after a timeout. The caller must keep the grant until the batch is written.
