@@ -41,6 +41,9 @@ package struct ChildProcess: Sendable {
         return result < 0 ? .killed(signal: -result) : .exited(result)
     }
 
+    /// Whether the child or any of its descendants still exists.
+    package var isGroupAlive: Bool { martlet_signal_child(pid, 0) == 0 }
+
     /// Sends SIGTERM to the child and its descendants.
     package func terminate() { _ = martlet_signal_child(pid, SIGTERM) }
 

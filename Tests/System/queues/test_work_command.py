@@ -105,6 +105,20 @@ def test_record_is_redelivered_if_its_program_exits_with_0_on_the_second_signal(
     assert "0 accepted, 1 released" in worker.communicate(timeout=60)[1]
 
 
+@pytest.mark.parametrize("handler, output", [("", ""), ("sleep 0.2; echo cleaned up; exit", "cleaned up\n")])
+def test_terminated_program_leaves_no_process_behind(queue, handler, output):
+    """The shell exits at once. Its child ignores SIGTERM, or needs a part of the grace period."""
+    produce(queue.address, "jobs", 1)
+    worker = work(queue, "--exec", f"(trap '{handler}' TERM; echo started; for _ in $(seq 900); do sleep 0.1; done) & wait")
+    assert worker.stdout.readline() == "started\n"
+    worker.terminate()
+    assert "waiting for 1 running command" in worker.stderr.readline()
+    worker.terminate()
+    # The pipes stay open as long as any of the processes lives.
+    out, err = worker.communicate(timeout=30)
+    assert out == output and "0 accepted, 1 released" in err
+
+
 def test_waiting_for_a_slow_reader_is_not_idle_time(queue):
     martlet(queue, "produce", "jobs", "--batch-size", 50_000, input=("x" * 999 + "\n") * 2000)
     worker = work(queue, "--idle-timeout", "2s", "-n", "2000")

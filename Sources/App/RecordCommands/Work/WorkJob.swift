@@ -35,6 +35,10 @@ package final class WorkJob {
         var process: ChildProcess?
         /// Why the worker has terminated the process, if it has.
         var termination: Termination?
+        var isKilled = false
+
+        /// Whether processes that have received SIGTERM are still running. They can outlive the command's shell.
+        var isInGracePeriod: Bool { termination != nil && !isKilled && process?.isGroupAlive == true }
     }
 
     private enum Termination: String {
@@ -191,9 +195,12 @@ package final class WorkJob {
     private func handle(_ event: Event) throws {
         switch event {
         case .consumer(let event): try handle(event)
+        case .exited(let id, _) where running[id]?.isInGracePeriod == true: post(event, after: .milliseconds(20))
         case .exited(let id, let status): finish(id, status: status)
         case .timedOut(let id): terminate(id, because: .timeLimit)
-        case .unresponsive(let id): running[id]?.process?.kill()
+        case .unresponsive(let id):
+            running[id]?.isKilled = true
+            running[id]?.process?.kill()
         case .idle:
             if !running.isEmpty || !waiting.isEmpty { idle?.restart() }
             guard !isStopping, idle?.hasExpired() ?? false else { return }
@@ -235,9 +242,13 @@ package final class WorkJob {
     private func terminate(_ id: Int, because reason: Termination) {
         running[id]?.termination = reason
         running[id]?.process?.terminate()
+        post(.unresponsive(id), after: WorkJob.terminationGracePeriod)
+    }
+
+    private func post(_ event: Event, after delay: Duration) {
         let events = events
         let loop = session.loop
-        loop.post { _ = loop.schedule(at: loop.now + WorkJob.terminationGracePeriod) { events.put(.unresponsive(id)) } }
+        loop.post { _ = loop.schedule(at: loop.now + delay) { events.put(event) } }
     }
 
     private func report(_ partition: TopicPartition, offsets: [ClosedRange<Int64>], text: String) {
