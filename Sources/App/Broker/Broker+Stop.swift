@@ -96,9 +96,9 @@ extension Broker {
         leaveQuorum(driver) {
             driver.stopBackgroundTasks()
             controllerClient.close()
-            self.replicas.close()
             driver.peers.close()
-            self.closeLogs(Confined(driver, to: self.node.controllerLoop), completion: completion)
+            let confinedDriver = Confined(driver, to: self.node.controllerLoop)
+            self.replicas.close { self.closeLogs(confinedDriver, completion: completion) }
         }
     }
 
@@ -113,7 +113,7 @@ extension Broker {
     ) {
         let loop = node.controllerLoop
         node.environment.pool.run {
-            let logs = self.captureError { () throws(StorageError) in try self.replicas.closeLogs() }
+            let logs = self.captureError { () throws(StorageError) in try self.replicas.local.closeLogs() }
             loop.post {
                 let metadata = self.captureError { () throws(StorageError) in try driver.value.close() }
                 var failures = [logs, metadata].compactMap(\.self)

@@ -1,5 +1,4 @@
-// Opens the logs at startup, in parallel within each log directory, and closes them at shutdown. When a disk holds many
-// logs, closing them takes a single sync of the whole disk.
+// Opens the logs at startup, in parallel within each log directory.
 //
 // A log that cannot be used is quarantined: it stays on disk, out of service, and is reported to the controller as
 // lost. A log that the startup metadata does not know is ignored, and opened later if its partition appears.
@@ -223,68 +222,6 @@ extension LocalReplicas {
         return true
     }
 
-    /// Closes all logs. Nothing may be appended afterward. If several errors occur, an out-of-space error has the
-    /// lowest priority, because it only slows down the next startup.
-    func closeLogs() throws(StorageError) {
-        var failures: [StorageError] = []
-        for run in compactions { abortCompaction(run) }
-        for directory in directories { saveCompactionProgress(in: directory) }
-        // Directory moves resume at the next startup.
-        for id in futures.movingPartitions { futures.future(of: id)?.future.log.endMaintenance() }
-        for entry in allReplicas() { entry.partition.log.endMaintenance() }
-        for directory in directories where !directory.health.isOffline {
-            let logs = allReplicas().filter { $0.directory === directory }.map(\.partition.log)
-            if logs.count >= LogDirectory.minFilesForDiskSync, let disk = directory.disk {
-                failures += close(logs, batch: SyncBatch(directory.fileSystem, disk: disk))
-            } else {
-                failures += logs.compactMap { log in
-                    catchingCloseError(log) { () throws(StorageError) in try log.close() }
-                }
-            }
-        }
-        do throws(StorageError) {
-            try forEachOnlineDirectory { directory throws(StorageError) in try writeCheckpoints(of: directory) }
-        } catch {
-            failures.append(error)
-        }
-        state.withLock { $0.isClosed = true }
-        if let failure = failures.first(where: { !$0.isOutOfResources }) ?? failures.first { throw failure }
-    }
-
-    private func close(_ logs: [PartitionLog], batch: SyncBatch) -> [StorageError] {
-        var failures: [StorageError] = []
-        var marks: [(log: PartitionLog, mark: PartitionLog.SyncTarget)] = []
-        for log in logs {
-            let failure = catchingCloseError(log) { () throws(StorageError) in
-                if let mark = try log.close(in: batch) { marks.append((log, mark)) }
-            }
-            if let failure { failures.append(failure) }
-        }
-        do {
-            try batch.commit()
-        } catch {
-            logger.error("log", message: "cannot close a log", fields: [("reason", "\(error)")])
-            return failures + [error]
-        }
-        for (log, mark) in marks { log.endSync(mark) }
-        return failures
-    }
-
-    private func catchingCloseError(_ log: PartitionLog, body: () throws(StorageError) -> Void) -> StorageError? {
-        do {
-            try body()
-            return nil
-        } catch {
-            // A full disk affects every log, so it is logged once instead of per log.
-            if !error.isOutOfResources {
-                logger.error(
-                    "log", message: "cannot close a log",
-                    fields: [("partition", "\(log.partition)"), ("reason", "\(error)")])
-            }
-            return error
-        }
-    }
-
     /// Removes the clean-shutdown markers before the logs are modified.
     package func clearCleanShutdownMarkers() throws(StorageError) {
         for directory in directories {
@@ -322,30 +259,10 @@ extension LocalReplicas {
             return false
         }
     }
-
-    /// Writes a clean-shutdown marker in every online log directory whose logs were all recovered. Each log's
-    /// fingerprint (offset range and digest) is saved too, so that the next startup can detect lost records.
-    package func writeCleanShutdownMarkers(brokerEpoch: Int64) throws(StorageError) {
-        for directory in directories where !directory.health.isOffline {
-            let (hasUnrecovered, ignored) = state.withLock { state in
-                let hasQuarantined = state.quarantined.values.contains { $0.logDirectory === directory }
-                return (hasQuarantined || (!directory.isClean && state.hasIgnoredLogs(in: directory)), state.ignored)
-            }
-            if hasUnrecovered { continue }
-            var fingerprints: [TopicPartition: LogFingerprint] = [:]
-            for (id, logs) in ignored {
-                fingerprints[id] = logs.first { $0.directory === directory }?.history.checkpoints.fingerprints?[id]
-            }
-            for entry in allReplicas() where entry.directory === directory {
-                fingerprints[entry.id] = entry.partition.log.fingerprint
-            }
-            try directory.writeCleanShutdownMarker(brokerEpoch: brokerEpoch, fingerprints: fingerprints)
-        }
-    }
 }
 
 extension LocalReplicas.State {
-    fileprivate func hasIgnoredLogs(in directory: LogDirectory) -> Bool {
+    func hasIgnoredLogs(in directory: LogDirectory) -> Bool {
         ignored.values.joined().contains { $0.directory === directory }
     }
 }

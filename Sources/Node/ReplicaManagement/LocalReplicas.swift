@@ -4,7 +4,7 @@
 //
 // Lifecycle: `loadAll` opens the logs at startup. `apply` then reconciles them with each committed metadata image. No
 // replica leads or follows until an image contains this process's broker registration, because earlier images may be
-// stale. At shutdown, `closeLogs` is followed by `writeCleanShutdownMarkers`.
+// stale.
 //
 // States of a log:
 // - In service: open, and leading, following or waiting for a role. While it moves to another log directory, it also
@@ -90,6 +90,8 @@ package final class LocalReplicas: Sendable {
         var scheduledCheckpoints: Set<ObjectIdentifier> = []
         var futures = FutureReplicas.State()
         var recovery = MissingRecordRecovery.State()
+        /// The replicas whose append lanes the shutdown could not take in time.
+        var busyAtShutdown: Set<TopicPartition> = []
         var isClosed = false
         /// Whether the applied metadata contains this process's broker registration.
         var isRegistered = false

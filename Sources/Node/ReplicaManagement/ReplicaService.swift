@@ -10,7 +10,7 @@ package import Basics
 package import ClusterImage
 package import Configuration
 import Environment
-package import Log
+import Log
 package import MetadataService
 import Partitions
 package import Peers
@@ -133,17 +133,17 @@ package final class ReplicaService: Sendable {
     /// Connections to other brokers for background work, confined to the controller loop. Nil before `connect`.
     package var peers: Confined<BrokerPeers>? { state.withLock { $0.peers } }
 
-    /// Stops sending requests to other nodes. Must be called on the controller loop.
-    package func close() {
+    /// Stops sending requests to other nodes, and waits for the image that is being applied and for all writes to the
+    /// logs. Later images take effect at the next startup. Must be called on the controller loop, where `completion`
+    /// runs too.
+    package func close(completion: @escaping @Sendable () -> Void) {
         state.withLock { $0.alterPartitionSender }?.value.close()
         peers?.value.close()
-    }
-
-    /// Waits for the image that is being applied, and closes all logs. Later images take effect at the next startup.
-    /// Blocks on disk I/O.
-    package func closeLogs() throws(StorageError) {
-        isClosing.withLock { $0 = true }
-        try local.closeLogs()
+        let loop = node.controllerLoop
+        node.environment.pool.run {
+            self.isClosing.withLock { $0 = true }
+            loop.post { self.local.closeLanes(on: loop, completion: completion) }
+        }
     }
 
     // MARK: Configuration

@@ -62,10 +62,7 @@ extension PartitionLog {
             // Capture the view after the byte count, so that it includes all counted bytes, and before writing
             // snapshots, so that all its segments have one.
             let view = view
-            // A role change can still begin an epoch without records. Writing it would take away the temporary file
-            // that `close(in:)` has left for its batch to rename.
-            let isClosed = durability.withLock { $0.maintenance == .ended && $0.closedAt == view.end }
-            let hasWrittenEpochs = try isClosed ? false : writeEpochs(fileSystem)
+            let hasWrittenEpochs = try writeEpochs(fileSystem)
             let isDirectorySynced = hasWrittenEpochs || !needsDirectorySync(view)
             let hasSnapshots = try writeSnapshots(fileSystem)
             return SyncTarget(
@@ -158,7 +155,8 @@ extension PartitionLog {
     // MARK: Closing
 
     /// Writes the active segment's indexes and a producer snapshot, then syncs everything. If the disk is full, it
-    /// still syncs the records before throwing, so the only cost is a slower startup.
+    /// still syncs the records before throwing, so the only cost is a slower startup. The caller must be the log's only
+    /// writer.
     package func close() throws(StorageError) {
         let error = try syncingRecordsOnFullDisk { () throws(StorageError) in
             let hasFiles = durability.withLock { $0.closedAt } == endOffset

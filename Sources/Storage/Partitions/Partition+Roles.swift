@@ -161,6 +161,16 @@ extension Partition {
         if didAcquire { body(false) }
     }
 
+    /// Takes the lane for good, so that the log can be closed. The operations and appends that are already waiting run
+    /// first; later ones never complete. `completion` runs on `loop`.
+    package func closeLane(on loop: any EventLoop, completion: @escaping @Sendable () -> Void) {
+        acquireLane { wasDeferred in
+            guard wasDeferred else { return loop.post(completion) }
+            self.acquireLane { _ in loop.post(completion) }
+            loop.post { self.handOverLane(on: loop, appendsFirst: true) }
+        }
+    }
+
     /// Releases the lane or hands it to the next waiter. May be called from any thread.
     func releaseLane(on loop: any EventLoop) {
         let hasMore = state.withLock { state in

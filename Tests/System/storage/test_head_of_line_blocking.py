@@ -173,6 +173,35 @@ def test_a_shutdown_is_clean_while_deletions_wait_for_the_disk(start_nodes, disk
     until(lambda: not list(node.directory.glob("slow*-0")))
 
 
+def test_a_shutdown_is_not_marked_clean_if_an_append_outlasts_it(make_broker, disk, tmp_path):
+    broker = make_broker(f"metadata.log.dir={tmp_path}/metadata", f"replica.high.watermark.checkpoint.interval.ms={HOUR_MS}",
+                         "martlet.threads=1", environment=disk.environment)
+    client = Client(broker)
+    client.create("ids", on=[1], martlet_dedup_window_ms=str(HOUR_MS))
+    assert client.write("ids") == 0
+    broker.stop()
+    broker.start()
+    segment = broker.directory / "ids-0" / f"{0:020}.log"
+    size = segment.stat().st_size
+    # The first append reads the deduplication IDs from the log. It is still doing so when the logs are closed.
+    disk.only(f"/{broker.directory.name}/")
+    disk.looks_uncached = disk.reads_hang = 1
+    client = Client(broker)
+    client.start_write("ids")
+    Client(broker).send_request(18, 0, b"")
+    client.socket.close()
+    hang_syncs(disk, f"/{broker.directory.name}/", broker.process.terminate)
+    assert segment.stat().st_size == size
+    disk.reads_hang = 0
+    until(lambda: segment.stat().st_size > size)
+    disk.syncs_hang = 0
+    assert broker.process.wait(timeout=120) == 0
+    # After a clean shutdown, startup trusts the producer snapshot to cover the whole log.
+    assert segment.with_name(f"{2:020}.snapshot").exists() or not (broker.directory / ".kafka_cleanshutdown").exists()
+    broker.start()
+    assert Client(broker).write("ids") == 0 and segment.stat().st_size == 3 * size
+
+
 def test_the_number_of_syncs_does_not_grow_with_the_number_of_topics(start_nodes, disk, tmp_path):
     controller, node = start_nodes(2, metadata_log_dir=tmp_path / "metadata")
     admin = Client(controller)

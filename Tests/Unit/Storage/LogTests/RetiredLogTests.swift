@@ -68,20 +68,6 @@ import Testing
         ("look for a time", { _ = try $0.firstOffset(atOrAfter: Timestamp(milliseconds: 8), limit: $0.endOffset) }),
     ]
 
-    @Test func `a role change during a batched close leaves the batch's files alone`() throws {
-        let directory = Directory()
-        let files = RealFileSystem()
-        let log = try openLog(directory.path + "/t-0", Self.configuration).log
-        let batch = SyncBatch(files, disk: try #require(try files.disk(directory.path)))
-        _ = try log.append(try Self.batches(1))
-        log.beginEpoch(LeaderEpoch(3))
-        log.endMaintenance()
-        _ = try log.close(in: batch)
-        log.beginEpoch(LeaderEpoch(4))
-        try log.sync()
-        #expect(throws: Never.self) { try batch.commit() }
-    }
-
     @Test(arguments: operations.indices)
     func `a retired log rejects every operation that uses its paths`(operation: Int) throws {
         let directory = Directory()

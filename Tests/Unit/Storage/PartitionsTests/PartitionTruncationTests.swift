@@ -187,6 +187,41 @@ import Testing
         #expect(log.endOffset == Offset(6) && partition.highWatermark == Offset(6))
     }
 
+    @Test func `a closed lane admits the waiting writers but no later one`() throws {
+        let root = FileManager.default.temporaryDirectory.appendingPathComponent("martlet-\(UUID().uuidString)").path
+        defer { try? FileManager.default.removeItem(atPath: root) }
+        let log = try Self.log(in: root)
+        let partition = Partition(
+            id: TopicPartition("t", 0), topicId: .zero, log: log, directory: DirectoryHealth(root),
+            highWatermark: .zero, onRoll: { _ in }, onSyncDue: { _ in })
+        let real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
+        real.start()
+        defer {
+            real.stop()
+            real.join()
+        }
+        let loop = real.environment.loops[0]
+        let (early, late) = (try Self.next(of: log).batches[0], try Self.next(of: log).batches[0])
+        let state = LeaderState(partitionEpoch: 0, replicas: [NodeId(1)], inSync: [NodeId(1)], isRecovering: false)
+        let lead: @Sendable (LeaderEpoch) -> Void = {
+            partition.becomeLeader(as: NodeId(1), epoch: $0, image: state, minimumInSync: 1, at: loop.now, on: loop)
+        }
+        let ends = Inbox<Offset>()
+        loop.post {
+            lead(LeaderEpoch(8))
+            partition.append(AppendRequest(early, acks: 1) { _ in }, on: loop)
+            partition.closeLane(on: loop) {
+                ends.put(log.endOffset)
+                partition.append(AppendRequest(late, acks: 1) { _ in }, on: loop)
+                lead(LeaderEpoch(9))
+                loop.runNext { ends.put(log.endOffset) }
+            }
+        }
+        ends.wait { $0.count == 2 }
+        #expect(ends.values == [Offset(8), Offset(8)] && log.epochs.latest == LeaderEpoch(8))
+        #expect(try !partition.rollIfIdle(appendingOn: loop))
+    }
+
     @Test func `an append completes if the follower resigns just before waiting for a sync`() throws {
         let root = FileManager.default.temporaryDirectory.appendingPathComponent("martlet-\(UUID().uuidString)").path
         defer { try? FileManager.default.removeItem(atPath: root) }
