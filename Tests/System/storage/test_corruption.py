@@ -172,6 +172,20 @@ def test_node_starts_despite_unreadable_checkpoint_files(make_broker, end):
     assert broker.log.read_text().count("cannot read a checkpoint file") == len(CHECKPOINTS)
 
 
+def test_checkpoints_that_kafka_leaves_empty_are_not_damage(broker):
+    for topic in ("t", "empty"):
+        martlet(broker, "topic", "create", topic, "-p", "1")
+    fill(broker.address, "t", 1)
+    broker.stop()
+    for name in ("cleaner-offset-checkpoint", "empty-0/leader-epoch-checkpoint"):
+        (broker.directory / name).write_bytes(b"")
+    run_martlet("log", "verify", broker.directory, code=0)
+    (broker.directory / "t-0/leader-epoch-checkpoint").write_bytes(b"")
+    assert "t-0/leader-epoch-checkpoint" in run_martlet("log", "verify", broker.directory, code=1).stdout
+    broker.start()
+    assert " ERROR " not in broker.log.read_text() and not list(broker.directory.glob("*.damaged"))
+
+
 def test_lost_records_are_reported_even_if_recovery_points_are_also_lost(make_broker):
     broker = make_broker("replica.high.watermark.checkpoint.interval.ms=50")
     admin = AdminClient({"bootstrap.servers": broker.address})

@@ -46,6 +46,10 @@ package struct OffsetCheckpoint: Hashable, Sendable {
     /// Reads the checkpoint at `path`, or returns nil if it does not exist. Throws `.malformed` if it cannot be parsed.
     /// If `topic` is given, only that topic's offsets are kept.
     package init?(reading path: String, of topic: String? = nil, fileSystem: any FileSystem) throws(StorageError) {
+        // Kafka leaves this file empty until its first compaction.
+        if path.hasSuffix(LogDirectory.cleanedOffsets), try fileSystem.storage.attributes(path)?.size == 0 {
+            return nil
+        }
         guard let entries = try CheckpointFile.read(path, fieldCount: 3, fileSystem: fileSystem) else { return nil }
         var offsets: [TopicPartition: Offset] = [:]
         var topicIds: [String: Uuid] = [:]

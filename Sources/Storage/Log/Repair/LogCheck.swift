@@ -95,6 +95,10 @@ package struct LogCheck {
             epochs = try LeaderEpochs(reading: directory, fileSystem: fileSystem) ?? LeaderEpochs()
         } catch {
             let path = directory + "/" + LeaderEpochs.fileName
+            // A Kafka follower leaves the file empty until it has a batch.
+            let names = ((try? fileSystem.entries(directory)) ?? []).map(\.name)
+            let paths = names.filter { SegmentFiles.parse($0)?.kind == .log }.map { directory + "/" + $0 } + [path]
+            if paths.allSatisfy({ (try? fileSystem.attributes($0))?.size == 0 }) { return }
             report.findings.append(
                 LogFinding(.leaderEpochs, path: path, text: "\(error); it can be rebuilt from the batches"))
         }

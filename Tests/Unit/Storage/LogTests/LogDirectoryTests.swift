@@ -81,6 +81,10 @@ import Testing
             try Data(content.utf8).write(to: URL(fileURLWithPath: path))
             let directory = try LogDirectory(root.path, fileSystem: RealFileSystem())
             let found = try directory.readCheckpoints()
+            if content.isEmpty, name.hasPrefix("cleaner") {
+                #expect(found.unreadable.isEmpty && found.cleanedOffsets.isEmpty, "Kafka creates it empty")
+                continue
+            }
             let file = try #require(found.unreadable.first)
             #expect(found.unreadable.count == 1 && file.name == name)
             #expect(found.recoveryPoints == (name.hasPrefix("recovery") ? [:] : [id: Offset(9)]))
