@@ -41,12 +41,16 @@ package struct ChildProcess: Sendable {
         return result < 0 ? .killed(signal: -result) : .exited(result)
     }
 
-    /// Whether the child or any of its descendants still exists.
-    package var isGroupAlive: Bool { martlet_signal_child(pid, 0) == 0 }
+    /// Whether any process remains in the child's process group. Call only after `wait`.
+    package var isGroupAlive: Bool {
+        // As PID 1 of a container, this process inherits the orphans, which exist until they are reaped.
+        while waitpid(-pid, nil, WNOHANG) > 0 {}
+        return martlet_signal_child(pid, 0) == 0
+    }
 
-    /// Sends SIGTERM to the child and its descendants.
+    /// Sends SIGTERM to the child's process group.
     package func terminate() { _ = martlet_signal_child(pid, SIGTERM) }
 
-    /// Sends SIGKILL to the child and its descendants.
+    /// Sends SIGKILL to the child's process group.
     package func kill() { _ = martlet_signal_child(pid, SIGKILL) }
 }

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 from command_line import martlet
-from harness import BINARY, until
+from harness import BINARY, run_as_root, until
 from share_groups import SETTINGS, produce
 
 
@@ -16,9 +16,9 @@ def queue(make_broker):
     return broker
 
 
-def work(queue, *args, **options):
+def work(queue, *args, prefix=(), **options):
     """Starts a worker that reads from the earliest offset."""
-    return subprocess.Popen([str(BINARY), "work", "jobs", "-g", "workers", "--from-beginning", "-b", queue.address, *args],
+    return subprocess.Popen([*prefix, BINARY, "work", "jobs", "-g", "workers", "--from-beginning", "-b", queue.address, *args],
                             stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, **options)
 
 
@@ -117,6 +117,15 @@ def test_terminated_program_leaves_no_process_behind(queue, handler, output):
     # The pipes stay open as long as any of the processes lives.
     out, err = worker.communicate(timeout=30)
     assert out == output and "0 accepted, 1 released" in err
+
+
+def test_worker_as_pid_1_reaps_the_orphans_of_a_terminated_program(queue, tmp_path):
+    container = ["unshare", "--pid", "--fork", "--kill-child"]
+    run_as_root(*container, "true")
+    produce(queue.address, "jobs", 1)
+    program = "if [ -e pid ]; then ! kill -0 $(cat pid); else sleep 1000 & echo $! >pid; exec sleep 1000; fi"
+    worker = work(queue, "--exec", program, "--time-limit", "2s", "-n", "2", prefix=container, cwd=tmp_path)
+    assert "1 accepted, 1 released" in worker.communicate(timeout=60)[1]
 
 
 def test_waiting_for_a_slow_reader_is_not_idle_time(queue):
