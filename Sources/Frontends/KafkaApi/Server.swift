@@ -152,11 +152,21 @@ package final class Server: Sendable {
     /// Responds to all requests in flight and closes all connections; `completion` runs inside the controller's loop.
     package func close(_ completion: @escaping @Sendable () -> Void) {
         listeners.close()
+        runOnAllShards { shard, done in
+            shard.drain(done)
+        } completion: {
+            self.runOnAllShards({ $0.closeServices($1) }, completion: completion)
+        }
+    }
+
+    private func runOnAllShards(
+        _ step: @escaping @Sendable (Shard, @escaping () -> Void) -> Void, completion: @escaping @Sendable () -> Void
+    ) {
         let shards = shards.all
         let remaining = SharedCounter(shards.count)
         for shard in shards {
             shard.confinement.post {
-                shard.value.drain {
+                step(shard.value) {
                     if remaining.decrement() == 0 { self.node.controllerLoop.post(completion) }
                 }
             }

@@ -153,14 +153,17 @@ package final class Shard {
         fetchers.close()
         mirrors.close()
         tiering?.close()
-        connections.drain { [self] in
-            rocketMq?.close()
-            groups.close()
-            shares.close()
-            delays.close()
-            transactions.close()
-            context.peers.close()
-            completion()
-        }
+        connections.drain(completion)
+    }
+
+    /// Must wait until all shards have drained, because requests on any loop use this shard's services.
+    func closeServices(_ completion: () -> Void) {
+        rocketMq?.close()
+        groups.close()
+        shares.close()
+        delays.close()
+        transactions.close()
+        context.peers.close()
+        completion()
     }
 }

@@ -161,12 +161,12 @@ extension Partition {
         if didAcquire { body(false) }
     }
 
-    /// Takes the lane for good, so that the log can be closed. The operations and appends that are already waiting run
-    /// first; later ones never complete. `completion` runs on `loop`.
+    /// Takes the lane for good, so that the log can be closed. Waiting operations run first, and so do appends until
+    /// their queue is empty; later ones never complete. `completion` runs on `loop`.
     package func closeLane(on loop: any EventLoop, completion: @escaping @Sendable () -> Void) {
-        acquireLane { wasDeferred in
-            guard wasDeferred else { return loop.post(completion) }
-            self.acquireLane { _ in loop.post(completion) }
+        acquireLane { _ in
+            guard self.state.withLock({ !$0.queue.isEmpty }) else { return loop.post(completion) }
+            self.closeLane(on: loop, completion: completion)
             loop.post { self.handOverLane(on: loop, appendsFirst: true) }
         }
     }

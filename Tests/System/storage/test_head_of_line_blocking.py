@@ -189,6 +189,7 @@ def test_a_shutdown_is_not_marked_clean_if_an_append_outlasts_it(make_broker, di
     client = Client(broker)
     client.start_write("ids")
     Client(broker).send_request(18, 0, b"")
+    client.stream.close()
     client.socket.close()
     hang_syncs(disk, f"/{broker.directory.name}/", broker.process.terminate)
     assert segment.stat().st_size == size
