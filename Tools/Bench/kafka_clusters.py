@@ -54,6 +54,16 @@ class Cluster:
     def cpu_with_flushers(self) -> float:
         return flush() + sum(used(node.process.pid) for node in self.nodes)
 
+    def compiler_cpu(self) -> float:
+        """Returns the CPU seconds of the JVMs' JIT compiler threads."""
+        nanoseconds = 0
+        for node in self.nodes:
+            for thread in pathlib.Path(f"/proc/{node.process.pid}/task").iterdir():
+                with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                    if "Compiler" in (thread / "comm").read_text():
+                        nanoseconds += int((thread / "schedstat").read_text().split()[0])
+        return nanoseconds / 1e9
+
     def resident_mib(self) -> float:
         return max(resident(node.process.pid)[0] for node in self.nodes)
 

@@ -24,8 +24,9 @@ SHAPES = list(itertools.product((100, 1024), (1, 16, 100)))
 RECORD_COUNTS = {(1, 100): 4_000_000, (1, 1024): 1_000_000, (3, 100): 2_000_000, (3, 1024): 400_000}
 FIXED_RATE = 10_000
 FIXED_RATE_SECONDS = 4
-# Kafka's passes over all shapes before the first round. Martlet needs no warm-up.
-WARM_UP_PASSES = 2
+# Kafka is warm once a pass over all shapes spends less of its CPU time than this on JIT compilation.
+WARM_COMPILER_PERCENT = 10
+MAX_WARM_UP_PASSES = 8
 RESTART_PARTITIONS = 100
 RESTART_TIMEOUT_SECONDS = 180
 
@@ -93,16 +94,33 @@ def alternate(name: str, clusters: Mapping[str, Cluster], run: Callable[[Cluster
     print_row(name, [[statistics.median(values) for values in zip(*runs)] for runs in zip(*rounds)])
 
 
+def compiler_meter(cluster: Cluster) -> Callable[[], float]:
+    """The returned function gives JIT compilation's percentage of the cluster's CPU time since this call."""
+    compiler, total = cluster.compiler_cpu(), cluster.cpu_with_flushers()
+    return lambda: 100 * (cluster.compiler_cpu() - compiler) / (cluster.cpu_with_flushers() - total)
+
+
+def warm_up(generator: JavaProgram, cluster: Cluster) -> None:
+    for _ in range(MAX_WARM_UP_PASSES):
+        compiler_percent = compiler_meter(cluster)
+        for shape in SHAPES:
+            logged(f"warm-up {shape}", run_shape(generator, cluster, *shape))
+        [percent] = logged("warm-up, JIT compilation, % of CPU", [compiler_percent()])
+        if percent < WARM_COMPILER_PERCENT:
+            return
+
+
 def compare_loads(title: str, node_count: int) -> None:
     with running_all(node_count) as (generator, clusters):
-        for shape in SHAPES * WARM_UP_PASSES:
-            logged(f"warm-up {shape}", run_shape(generator, clusters["Kafka"], *shape))
+        warm_up(generator, clusters["Kafka"])
+        meters = [compiler_meter(clusters[kind]) for kind in KINDS]
         print_header(f"{title}: Martlet / Kafka", "Throughput, MB/s", "CPU, s/GB", "Latency p50, ms", "Latency p99, ms")
         for size, partitions in SHAPES:
             name = f"{size:,} bytes, {partitions} partition{'s' * (partitions > 1)}"
             alternate(name, clusters, lambda cluster: run_shape(generator, cluster, size, partitions))
         print_header("Measurement", "Martlet / Kafka")
         print_row(f"{title}: largest RSS after the runs, MiB", [[clusters[kind].resident_mib()] for kind in KINDS])
+        print_row(f"{title}: JIT compilation during the runs, % of CPU", [[meter()] for meter in meters])
 
 
 def compare_restarts() -> None:
