@@ -47,10 +47,10 @@ package struct LogCheck {
     }
 
     package mutating func run() throws(StorageError) -> LogReport {
-        readEpochs()
         let entries = try fileSystem.storage.entries(directory)
         let files = entries.filter { !$0.isDirectory }.compactMap { SegmentFiles.parse($0.name) }
         let bases = files.filter { $0.kind == .log }.map(\.base).sorted()
+        readEpochs(segments: bases)
         for (index, base) in bases.enumerated() where only == nil || only == base {
             let next = index + 1 < bases.count ? bases[index + 1] : nil
             do throws(StorageError) {
@@ -90,14 +90,13 @@ package struct LogCheck {
         }
     }
 
-    private mutating func readEpochs() {
+    private mutating func readEpochs(segments: [Offset]) {
         do throws(StorageError) {
             epochs = try LeaderEpochs(reading: directory, fileSystem: fileSystem) ?? LeaderEpochs()
         } catch {
             let path = directory + "/" + LeaderEpochs.fileName
             // A Kafka follower leaves the file empty until it has a batch.
-            let names = ((try? fileSystem.entries(directory)) ?? []).map(\.name)
-            let paths = names.filter { SegmentFiles.parse($0)?.kind == .log }.map { directory + "/" + $0 } + [path]
+            let paths = segments.map { directory + "/" + SegmentFiles.name($0, kind: .log) } + [path]
             if paths.allSatisfy({ (try? fileSystem.attributes($0))?.size == 0 }) { return }
             report.findings.append(
                 LogFinding(.leaderEpochs, path: path, text: "\(error); it can be rebuilt from the batches"))
