@@ -69,7 +69,7 @@ test: toolchain ## Run the unit tests, a few seeds of each simulation, and the c
 	@Tools/scripts/test standard
 
 .PHONY: test-release
-test-release: toolchain ## Build the release binary and test its packages, console, resource usage and fault tolerance
+test-release: toolchain ## Build the release binary and test its console, JMS clients, resource usage and fault tolerance
 	@Tools/scripts/test release
 
 .PHONY: check

@@ -1,4 +1,4 @@
-# Runs the linters and both test levels for every pull request and every push to main.
+# Runs the linters, both test levels, the simulations and the package tests for every pull request and every push to main.
 name: ci
 on:
   push:
@@ -11,6 +11,10 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 jobs:
   test:
+    strategy:
+      fail-fast: false
+      matrix:
+        command: [.ci/run, make check PART=seeds, make check PART=system-packaging]
     runs-on: ubuntu-latest
     timeout-minutes: 90
     container:
@@ -23,10 +27,10 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       # The object stores, Helm and the Kubernetes API server come from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
-      - run: .ci/run
+      - run: ${{ matrix.command }}
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
-          name: reports
+          name: reports-${{ strategy.job-index }}
           path: .build/reports
           include-hidden-files: true

@@ -26,7 +26,7 @@ import Testing
         let crashPoints = UInt64(2 * CrashSweep.operations(of: 1))
         #expect(crashPoints > 1000 && crashPoints <= CrashSweep.seedsPerWorkload)
         // Kills and power losses alternate, so an odd step samples both.
-        let seeds = stride(from: 1, through: crashPoints, by: TestLevel.isRelease ? 1 : 101)
+        let seeds = stride(from: 1, through: crashPoints, by: TestLevel.isFull ? 1 : 101)
         Self.expectNoViolations(try Self.scenario("sweep"), seeds: seeds)
     }
 
@@ -59,7 +59,7 @@ import Testing
 
     /// Each process has a different hash seed, so this finds code that depends on set or dictionary order. The standard
     /// level skips the two full-cluster scenarios, which are the slowest.
-    @Test(arguments: tracedScenarios.filter { TestLevel.isRelease || !["cluster", "transactions"].contains($0.0) })
+    @Test(arguments: tracedScenarios.filter { TestLevel.isFull || !["cluster", "transactions"].contains($0.0) })
     func `two processes print identical traces`(name: String, fullSeeds: Int, events: [String]) throws {
         let seeds = TestLevel.isFull ? fullSeeds : 1
         let first = try Self.trace(of: name, seeds: seeds)

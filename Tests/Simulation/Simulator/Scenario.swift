@@ -9,7 +9,7 @@ package struct Scenario: Sendable {
     package let name: String
     /// The number of seeds that `make test` runs.
     package let standardSeeds: UInt64
-    /// The number of seeds that `make check PART=seeds` runs. `make test-release` runs a fifth of them.
+    /// The number of seeds that `make check PART=seeds` runs.
     package let fullSeeds: UInt64
     package let run: Run
 

@@ -6,7 +6,7 @@ import time
 import pika
 import pytest
 from amqp_cluster_fixtures import AmqpCluster
-from harness import FULL, IS_PRODUCTION_BUILD, free_port
+from harness import FULL, free_port
 from java_programs import java_command
 from jms_fixtures import PROGRAMS, manage_scheduler, run_jobs, scheduled, take_all
 from openwire_client import logged_in
@@ -14,7 +14,7 @@ from quorum_fixtures import SHORT_SESSION
 
 pytestmark = [pytest.mark.release, pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")]
 
-NUMBERS = int(os.environ.get("MARTLET_JMS_NUMBERS", 100_000 if FULL else 20_000 if IS_PRODUCTION_BUILD else 3000))
+NUMBERS = int(os.environ.get("MARTLET_JMS_NUMBERS", 100_000 if FULL else 3000))
 TEXT = "grün 😀".encode()
 
 

@@ -239,7 +239,7 @@ class Group:
         assert self.committed() == [self.written // PARTITIONS] * PARTITIONS
 
 
-@pytest.mark.release
+@pytest.mark.long
 def test_groups_survive_members_joining_leaving_crashing_and_pausing(make_broker):
     broker = make_broker(*SETTINGS)
     groups = [Group(broker, text) for text in GROUPS]

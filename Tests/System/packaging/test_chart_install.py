@@ -7,7 +7,7 @@ from harness import until
 from helm_chart import ALL_FEATURES, CHART, helm, needs_helm, render, settings_name
 from kubernetes_api import ControlPlane, Rejection
 
-pytestmark = [pytest.mark.release, needs_helm]
+pytestmark = [pytest.mark.long, needs_helm]
 
 
 class Namespace:

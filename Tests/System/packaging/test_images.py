@@ -14,7 +14,7 @@ from harness import ROOT, SUPPORT, free_port, run_as_root, until
 from management import Api
 from tls_fixtures import certificates, make_tls_broker  # noqa: F401
 
-pytestmark = pytest.mark.production_build
+pytestmark = pytest.mark.long
 
 
 def image(name):
@@ -48,7 +48,6 @@ def unpack(archive, directory):
     return directory / "bundle/rootfs", tag
 
 
-@pytest.mark.long
 def test_image_builds_are_reproducible():
     names = ("martlet-image", "martlet-kafka-image")
 

@@ -14,7 +14,7 @@ from harness import BINARY, ROOT, free_port, until
 from service_manager import ServiceManager
 from tour_fixtures import commands
 
-pytestmark = pytest.mark.production_build
+pytestmark = pytest.mark.long
 
 CONFIGURATION = "etc/martlet/server.properties"
 

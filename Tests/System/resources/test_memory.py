@@ -96,6 +96,7 @@ def consume(address, topic, count):
     return sizes
 
 
+@pytest.mark.long
 def test_node_handles_more_data_than_its_memory_limit_and_releases_memory(limited):
     admin = AdminClient({"bootstrap.servers": limited.address})
     topics = ["batches", "records", *CODECS]

@@ -17,7 +17,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[3]
 SUPPORT = ROOT / "Tests/System/support"
 PRODUCTION_BINARY = ROOT / ".build/release/martlet"
 BINARY = pathlib.Path(os.environ.get("MARTLET_BINARY", PRODUCTION_BINARY)).absolute()
-IS_PRODUCTION_BUILD = os.environ.get("MARTLET_TEST_LEVEL") == "release" or BINARY.resolve() == PRODUCTION_BINARY.resolve()
+IS_PRODUCTION_BUILD = BINARY.resolve() == PRODUCTION_BINARY.resolve()
 FULL = os.environ.get("MARTLET_FULL") == "1"
 
 
