@@ -34,6 +34,10 @@ import Testing
         Self.expectNoViolations(try Self.scenario("sweep"), seeds: [2_746_429_018, UInt64.max])
     }
 
+    @Test func `a share state deletion survives an added partition and two failovers`() throws {
+        Self.expectNoViolations(try Self.scenario("share-groups"), seeds: [4_033_429_156])
+    }
+
     @Test(arguments: TestLevel.seeds(standard: 1, full: 10, from: 0))
     func `the share group scenario exercises offset resets`(block: UInt64) {
         let seeds = block * 40 + 1...block * 40 + 40

@@ -111,7 +111,12 @@ extension ShareGroup {
             guard let topic = context.image.topic(named: name) else { continue }
             // The usual case. Comparing the sets would make every heartbeat visit every partition.
             if partitions.initialized[topic.id]?.partitions.count == topic.partitions.count { continue }
-            let begun = next.markInitializing(topic, besides: Set((attempts[topic.id] ?? [:]).keys))
+            let pending = attempts[topic.id] ?? [:]
+            // A partition that was added during a deletion waits, too. Initializing it would clear the topic's deletion
+            // mark, and make the deleted partitions look like added ones.
+            let isBeingDeleted = pending.values.contains { $0.epoch == nil }
+            if isBeingDeleted { continue }
+            let begun = next.markInitializing(topic, besides: Set(pending.keys))
             guard !begun.isEmpty else { continue }
             startOffsets[topic.id] = begun
             beginAttempt(topic.id, partitions: begun.keys, epoch: epoch, moment: context.moment)

@@ -216,6 +216,23 @@ import Testing
             coordinator.shareHeartbeat("a", 0, ["t"]).initialization?.startOffsets == [id: [0: nil, 1: nil, 2: nil]])
     }
 
+    @Test func `a partition that is added during an offset deletion waits for the deletion`() throws {
+        let coordinator = coordinator(partitions: 1)
+        let id = try #require(coordinator.core.image.topicIds["t"])
+        _ = coordinator.settle(["a"])
+        _ = coordinator.shareHeartbeat("a", -1)
+        coordinator.apply(
+            coordinator.core.beginShareDeletion(
+                "s", topics: [id], token: ReplyToken(coordinator.token()), moment: coordinator.moment))
+        coordinator.grow("t", to: 2)
+        #expect(coordinator.shareHeartbeat("a", 0, ["t"]).initialization == nil)
+        #expect(coordinator.reloaded().shareHeartbeat("a", 0, ["t"]).initialization == nil)
+        coordinator.apply(
+            coordinator.core.endShareDeletion(
+                "s", topics: [id], succeeded: [id], token: ReplyToken(coordinator.token()), moment: coordinator.moment))
+        #expect(coordinator.shareHeartbeat("a", 0, ["t"]).initialization?.startOffsets == [id: [0: nil, 1: nil]])
+    }
+
     @Test func `a group is deleted only after its share state`() {
         let coordinator = coordinator()
         _ = coordinator.settle(["a"])
