@@ -153,11 +153,13 @@ final class GroupMember: GroupReader {
         }
     }
 
-    /// The only expected fatal errors are an instance ID conflict and a timeout while there is no coordinator.
+    /// The expected fatal errors are an instance ID conflict, and a timeout while there is no coordinator. A new client
+    /// also gives up if its first three connections break, because a listener that requires SASL behaves the same way.
     private func failed(_ error: ClientError) {
         simulator.addTrace("\(name) failed: \(error)")
         switch error {
         case .timedOut, .refused(.fencedInstanceId, _), .refused(.unreleasedInstanceId, _): break
+        case .channel(.unanswered) where identities.isEmpty && lifetime.brokenConnections >= 3: break
         default: oracle.recordViolation("\(name) failed: \(error)")
         }
         end()

@@ -24,6 +24,8 @@ final class ProcessLifetime: @unchecked Sendable {
     var stalledLoop = (index: 0, until: Int64(0))
     /// Network traffic to and from the process is held until this time.
     var silentUntil: Int64 = 0
+    /// How many of its connections the simulated network has broken.
+    var brokenConnections = 0
     /// The machine's wall clock offset, in milliseconds.
     var wallClockJump: Int64 = 0
     /// The machine's monotonic clock at the start of the simulation, in nanoseconds.

@@ -320,6 +320,8 @@ final class VirtualTransport: Transport {
     func breakOff(after delay: Int64 = 0) {
         isBroken = true
         let peer = peer
+        lifetime.brokenConnections += 1
+        peer?.lifetime.brokenConnections += 1
         virtualLoop.enter(after: delay) { self.end(.failed(NetworkError(.reset, operation: "recv"))) }
         peer?.virtualLoop.enter(after: delay + internet.simulator.delay(upTo: 1000)) {
             peer?.end(.failed(NetworkError(.reset, operation: "recv")))
