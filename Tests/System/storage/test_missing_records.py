@@ -19,6 +19,7 @@ from replication_fixtures import addresses, in_sync, make
 DAMAGES = {
     "the last segment": lambda data: lose_segment(data / "t-0", -1),
     "a segment in the middle": lambda data: lose_segment(data / "t-0", 1),
+    "all segments": lambda data: [path.unlink() for path in data.glob("t-0/0*")],
     "the whole folder": lambda data: shutil.rmtree(data / "t-0"),
 }
 

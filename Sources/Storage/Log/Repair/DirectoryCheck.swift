@@ -96,8 +96,8 @@ package struct DirectoryCheck {
         }
     }
 
-    /// Returns a finding if the log has unexplained gaps between segments, or differs from its fingerprint at the clean
-    /// shutdown.
+    /// Returns a finding if the log has lost all segments, has unexplained gaps between them, or differs from its
+    /// fingerprint at the clean shutdown.
     private func missing(_ report: LogReport, partition: TopicPartition) -> LogFinding? {
         let recorded = fingerprints?[partition]
         if recorded != nil, recorded == report.fingerprint { return nil }
@@ -105,8 +105,14 @@ package struct DirectoryCheck {
         let isCompacted =
             checkpoints[DirectoryCheck.cleanedOffsets]?.keys.contains { $0.topic == partition.topic } ?? true
         var ranges = isCompacted ? [] : report.gaps
-        if let recorded, recorded.end > report.end { ranges.append(report.end..<recorded.end) }
-        if ranges.isEmpty, let recorded { ranges = [recorded.start..<recorded.end] }
+        if report.segments == 0 {
+            let start = recorded?.start ?? checkpoints[DirectoryCheck.startOffsets]?[partition] ?? .zero
+            let end = recorded?.end ?? checkpoints[DirectoryCheck.recoveryPoints]?[partition] ?? start
+            ranges = start < end ? [start..<end] : []
+        } else if let recorded {
+            if recorded.end > report.end { ranges.append(report.end..<recorded.end) }
+            if ranges.isEmpty { ranges = [recorded.start..<recorded.end] }
+        }
         guard let missing = MissingRecords(ranges) else { return nil }
         return LogFinding(
             .missingRecords, path: directory(of: partition), offset: missing.start,
@@ -147,7 +153,7 @@ package struct DirectoryCheck {
             report.findings.append(LogFinding(.unreadable, path: file, text: reason))
         }
         // While a broker is running, the checkpoints may be older or newer than the log.
-        if !isBrokerRunning, report.segments > 0, !report.findings.contains(where: { $0.damage != nil }),
+        if !isBrokerRunning, !report.findings.contains(where: { $0.damage != nil }),
             let finding = missing(report, partition: partition)
         {
             report.findings.append(finding)
