@@ -126,7 +126,9 @@ extension ShareGroup {
     }
 
     private func isInProgress(_ attempt: StateAttempt, context: GroupContext) -> Bool {
-        attempt.since + context.settings.shareInitializeRetryInterval > context.moment.now
+        // No epoch fences a late deletion, so the wait must outlast the retries of `ShareStateClient`.
+        let minimum: Duration = attempt.epoch == nil ? .seconds(30) : .zero
+        return attempt.since + max(minimum, context.settings.shareInitializeRetryInterval) > context.moment.now
     }
 
     /// Whether a state initialization or deletion is in progress.

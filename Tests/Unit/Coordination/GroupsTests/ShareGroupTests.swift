@@ -233,6 +233,19 @@ import Testing
         #expect(coordinator.shareHeartbeat("a", 0, ["t"]).initialization?.startOffsets == [id: [0: nil, 1: nil]])
     }
 
+    @Test func `a short retry interval does not shorten the wait for an offset deletion`() {
+        let coordinator = coordinator { $0.shareInitializeRetryInterval = .seconds(5) }
+        _ = coordinator.settle(["a"])
+        _ = coordinator.shareHeartbeat("a", -1)
+        coordinator.apply(
+            coordinator.core.beginShareDeletion(
+                "s", topics: nil, token: ReplyToken(coordinator.token()), moment: coordinator.moment))
+        coordinator.advance(.seconds(29))
+        #expect(coordinator.shareHeartbeat("a", 0, ["t"]).initialization == nil)
+        coordinator.advance(.seconds(2))
+        #expect(coordinator.shareHeartbeat("a", 0, ["t"]).initialization != nil)
+    }
+
     @Test func `a group is deleted only after its share state`() {
         let coordinator = coordinator()
         _ = coordinator.settle(["a"])
