@@ -159,7 +159,7 @@ final class GroupMember: GroupReader {
         simulator.addTrace("\(name) failed: \(error)")
         switch error {
         case .timedOut, .refused(.fencedInstanceId, _), .refused(.unreleasedInstanceId, _): break
-        case .channel(.unanswered) where identities.isEmpty && lifetime.brokenConnections >= 3: break
+        case .channel(.unanswered) where identities.count == 1 && lifetime.brokenConnections >= 3: break
         default: oracle.recordViolation("\(name) failed: \(error)")
         }
         end()
