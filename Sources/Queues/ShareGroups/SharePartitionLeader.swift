@@ -158,9 +158,11 @@ final class SharePartitionLeader {
         }
     }
 
-    private func scheduleLoadRetry() {
+    private func scheduleLoadRetry() { scheduleRetry { $0.load() } }
+
+    private func scheduleRetry(_ action: @escaping (SharePartitionLeader) -> Void) {
         _ = loop.schedule(at: loop.now + SharePartitionLeader.loadBackoff.delay) { [weak self] in
-            if let self, !isClosed { load() }
+            if let self, !isClosed { action(self) }
         }
     }
 
@@ -200,7 +202,7 @@ final class SharePartitionLeader {
         updateCheckpoint {
             $0.recordEpochs(of: epochs)
             // A delayed write from before this load must not outrank the writes that follow it.
-            $0.revision &+= 1 << 20
+            $0.revision &+= ShareCheckpoint.revisionsPerLoad
             $0.deliveries?.truncate(to: validEnd)
             $0.preparedCommits = $0.preparedCommits.map { $0.truncated(to: validEnd) }
             if stored.startOffset == nil { $0.deliveries = DeliveryBounds(end: 0) }
@@ -315,16 +317,44 @@ final class SharePartitionLeader {
     func verify() {
         guard case .active = state, !isVerifying else { return }
         isVerifying = true
+        continueVerifying()
+    }
+
+    private func continueVerifying() {
+        compareWithStoredState { [self] comparison in
+            switch comparison {
+            case .current, .outdated:
+                isVerifying = false
+                if comparison == .outdated { group.remove(self) }
+                group.serveParked()
+            case .unknown(let code):
+                // The reset may have been stored before the coordinator became unavailable.
+                logLoadFailure(code)
+                scheduleRetry { $0.continueVerifying() }
+            }
+        }
+    }
+
+    enum StateComparison: Equatable {
+        case current
+        /// The group was reset, deleted or recreated, or another leader has loaded the state.
+        case outdated
+        case unknown(ErrorCode)
+    }
+
+    /// Drops the result if the share partition has closed meanwhile.
+    func compareWithStoredState(completion: @escaping (StateComparison) -> Void) {
+        let hadStoredStart = window.hasStoredStart
         stateClient.read(stateKey, leaderEpoch: leaderEpoch.rawValue, needsRanges: false) { [self] result in
             guard !isClosed else { return }
-            isVerifying = false
             switch result {
-            case .success(let stored): if !window.matches(stored) { group.remove(self) }
-            // Other errors are safe to ignore: a reset also needs the coordinator, and each write rechecks the state
-            // epoch.
-            case .failure(let error): if error.code.invalidatesState { group.remove(self) }
+            case .success(let stored):
+                let isCurrent =
+                    stored.stateEpoch == window.stateEpoch && (stored.startOffset != nil || !hadStoredStart)
+                    && ShareCheckpoint.revision(of: stored.checkpoint) <= checkpoint.revision
+                completion(isCurrent ? .current : .outdated)
+            case .failure(let error): completion(error.code.invalidatesState ? .outdated : .unknown(error.code))
             }
-            group.serveParked()
         }
     }
 

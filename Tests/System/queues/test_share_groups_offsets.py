@@ -1,9 +1,11 @@
 """Share group administration: resetting offsets, deleting offsets and deleting the group."""
+import struct
 import subprocess
 
 import pytest
 from command_line import martlet
 from harness import BINARY, until
+from raw_client import RawClient
 from share_groups import SETTINGS, produce
 
 
@@ -73,6 +75,23 @@ def test_deleted_group_starts_over_despite_a_pending_retry(queue):
     martlet(queue, "group", "delete", "workers", "-y")
     assert "not found" in refused(queue, "describe", "workers")
     assert len(work(queue, "-n", "10")) == 10
+
+
+def create_group_at(queue, offset):
+    """Sends AlterShareGroupOffsets, because `martlet group reset` would create a consumer group."""
+    client = RawClient(queue.address)
+    client.request(91, 0, b"\0\x08workers\2\5jobs\2" + struct.pack(">iq", 0, offset) + b"\0\0\0")
+    client.response()
+
+
+@pytest.mark.parametrize("offset", [0, 15])
+def test_recreated_group_starts_at_its_offset_despite_a_pending_retry(queue, offset):
+    martlet(queue, "group", "set", "workers", "martlet.share.retry.delays=1h")
+    work(queue, "-n", "10", "--exec", "test $(cat) != 3")
+    martlet(queue, "group", "delete", "workers", "-y")
+    martlet(queue, "produce", "jobs", input="".join(f"{number}\n" for number in range(10, 20)))
+    create_group_at(queue, offset)
+    assert work(queue, "-n", "1") == [str(offset)]
 
 
 def test_transaction_marker_does_not_count_as_lag(queue):

@@ -179,13 +179,13 @@ final class QueueRetention {
     private func check() {
         isChecking = true
         let requestTime = now
-        let hadStart = partition.window.hasStoredStart
-        partition.stateClient.summarize(partition.stateKey) { [self, partition] result in
+        partition.compareWithStoredState { [self, partition] comparison in
             isChecking = false
             guard !isClosed else { return }
-            guard let stored = try? result.get() else { return checkLater() }
-            guard stored.stateEpoch == partition.window.stateEpoch, stored.startOffset != nil || !hadStart else {
-                return partition.group.remove(partition)
+            switch comparison {
+            case .current: break
+            case .outdated: return partition.group.remove(partition)
+            case .unknown: return checkLater()
             }
             while let mark = completionMarks.first, mark.time + queue.processedRetention <= requestTime {
                 progress.deletableEnd = completionMarks.removeFirst().offset

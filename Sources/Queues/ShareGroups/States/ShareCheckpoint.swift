@@ -16,6 +16,8 @@ package struct ShareCheckpoint: Equatable, Sendable {
     static let maxPreparedBytes = 256 << 10
     static let maxBytes = maxBasicBytes + maxPreparedBytes
     private static let maxEpochs = 4
+    /// A leader skips this many revisions when it loads a state.
+    static let revisionsPerLoad: Int64 = 1 << 20
 
     /// Incremented on each change, so that the coordinator can recognize a delayed or duplicate write.
     package var revision: Int64 = 0
@@ -51,18 +53,22 @@ package struct ShareCheckpoint: Equatable, Sendable {
         return offsets.lowerBound
     }
 
+    /// The lowest revision of a state that was initialized at this time. A recreated group repeats the deleted group's
+    /// state epochs, so only the revision distinguishes their states. One millisecond outranks one load.
+    static func firstRevision(createdMs: Int64) -> Int64 { createdMs &* revisionsPerLoad }
+
     /// Returns the checkpoint of a state whose start offset an operator has set. That offset refers to the current log,
     /// whose epochs the coordinator does not know. The delivery bounds still apply. `previous` is nil for a new state.
-    static func afterReset(of previous: ByteSlice?) -> ByteSlice {
+    static func afterReset(of previous: ByteSlice?) -> ShareCheckpoint {
         guard let previous else {
             var initial = ShareCheckpoint()
             initial.deliveries = DeliveryBounds(end: 0)
-            return initial.encoded
+            return initial
         }
-        var checkpoint = ShareCheckpoint(previous)
-        checkpoint?.epochs = []
-        checkpoint?.preparedCommits = []
-        return checkpoint?.encoded ?? .empty
+        var checkpoint = ShareCheckpoint(previous) ?? ShareCheckpoint()
+        checkpoint.epochs = []
+        checkpoint.preparedCommits = []
+        return checkpoint
     }
 
     // MARK: Encoding

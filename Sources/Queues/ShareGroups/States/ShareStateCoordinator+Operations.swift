@@ -2,7 +2,7 @@
 // summarize and delete it.
 //
 // Two epochs fence stale requests. The leader epoch increases when a new leader reads the state, and the state epoch
-// when the group's offsets are reset.
+// when the group's offsets are reset. The checkpoint's revision fences a leader that still has a deleted group's state.
 //
 // `emit` applies a record and adds it to the result; replies are sent once it is replicated. A checkpoint
 // (`ShareCheckpoint`) is data that a leader stores for its successor; a new leader's read clears it unless
@@ -41,7 +41,10 @@ extension ShareStateCoordinator {
             // Keep the leader epoch, so that earlier leaders stay fenced.
             var state = ShareState(
                 stateEpoch: stateEpoch, startOffset: startOffset, completeCount: startOffset == nil ? nil : 0)
-            if startOffset != nil { state.checkpoint = ShareCheckpoint.afterReset(of: existing?.checkpoint) }
+            var checkpoint = startOffset == nil ? ShareCheckpoint() : .afterReset(of: existing?.checkpoint)
+            checkpoint.revision = max(
+                checkpoint.revision, ShareCheckpoint.firstRevision(createdMs: moment.wallClock.milliseconds))
+            state.checkpoint = checkpoint.encoded
             let fresh = StoredShareState(
                 state,
                 leaderEpoch: existing?.leaderEpoch ?? 0, snapshotEpoch: existing?.snapshotEpoch ?? -1,
@@ -107,6 +110,10 @@ extension ShareStateCoordinator {
                 key, leaderEpoch: change.leaderEpoch, stateEpoch: change.stateEpoch, topicExists: topicExists,
                 token: token, result: &result)
         else { return nil }
+        guard !existing.wasInitialized(after: change) else {
+            result.reject(token, code: .fencedStateEpoch)
+            return nil
+        }
         guard existing.maxBatchCount + 2 * change.batches.count <= ShareStateSettings.maxPackedRanges else {
             result.reject(
                 token, code: .recordListTooLarge,
@@ -207,6 +214,7 @@ extension ShareStateReply {
             self = .page(state, ranges: page.bytes, next: page.next)
         } else {
             if let packed { state.batches = Array(packed.batches) }
+            if pageOffset == .max { state.batches = [] }
             self = .state(state)
         }
     }

@@ -70,6 +70,14 @@ package struct StoredShareState: Equatable, Sendable {
             && (merged.batches.count <= 500 || updateCount >= merged.batches.count)
     }
 
+    /// Whether the leader that sent `change` loaded an earlier state. False if the revisions cannot tell, because Apache
+    /// Kafka or an older release has initialized or led the share partition.
+    func wasInitialized(after change: ShareStateChange) -> Bool {
+        let first = ShareCheckpoint.firstRevision(createdMs: createdMs)
+        return !change.checkpoint.isEmpty && change.revision < first
+            && first <= ShareCheckpoint.revision(of: checkpoint)
+    }
+
     // MARK: Records
 
     /// `parts` are the ranges of the snapshot parts that preceded `value`.

@@ -107,11 +107,6 @@ package struct SharePartition: Sendable {
         traits.remove(below: start)
     }
 
-    /// Returns false if the group has been recreated or reset since this state was loaded.
-    package func matches(_ stored: ShareState) -> Bool {
-        stored.stateEpoch == stateEpoch && (stored.startOffset != nil || !hasStoredStart)
-    }
-
     // MARK: Limits
 
     /// How many new records may enter the window. `capacity` is the space left under the in-flight limit, which the

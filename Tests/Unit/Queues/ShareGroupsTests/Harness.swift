@@ -26,6 +26,8 @@ struct Harness {
 
     var moment: Moment { Moment(now: Instant(nanoseconds: now * 1_000_000), wallClock: Timestamp(milliseconds: now)) }
     var states: [SharePartitionKey: StoredShareState] { runtime.core.states }
+    /// The stored checkpoint's revision, from which a leader counts on.
+    var revision: Int64 { states[Harness.key].flatMap { ShareCheckpoint($0.state.checkpoint) }?.revision ?? 0 }
 
     /// Runs an operation on the coordinator, commits its records and returns the reply.
     @discardableResult
@@ -119,6 +121,12 @@ struct Harness {
 
 extension ShareStateReply {
     var code: ErrorCode { if case .refused(let code, _) = self { code } else { .none } }
+
+    var stateWithoutCheckpoint: ShareState? {
+        guard case .state(var state) = self else { return nil }
+        state.checkpoint = .empty
+        return state
+    }
 }
 
 extension ShareStateBatch {

@@ -180,7 +180,7 @@ import Testing
     @Test func `a truncation discards packed ranges`() {
         var harness = packedState()
         var checkpoint = ShareCheckpoint()
-        checkpoint.revision = 1
+        checkpoint.revision = harness.revision + 1
         var change = ShareStateChange(stateEpoch: 1, leaderEpoch: 0, startOffset: 0, completeCount: 0, batches: [])
         change.checkpoint = checkpoint.encoded
         change.truncationOffset = 1001

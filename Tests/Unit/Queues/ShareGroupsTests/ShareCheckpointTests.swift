@@ -3,6 +3,7 @@
 import Basics
 import Bytes
 import CoordinatorKit
+import KafkaProtocol
 import Log
 import ShareGroups
 import Testing
@@ -24,7 +25,7 @@ import Transactions
 
     private func write(
         _ harness: inout Harness, revision: Int64, start: Int64, _ batches: [ShareStateBatch] = [],
-        truncatingAt end: Int64? = nil
+        truncatingAt end: Int64? = nil, expecting code: ErrorCode = .none
     ) {
         var checkpoint = ShareCheckpoint()
         checkpoint.revision = revision
@@ -32,8 +33,8 @@ import Transactions
             stateEpoch: 1, leaderEpoch: 0, startOffset: start, completeCount: 0, batches: batches)
         change.checkpoint = checkpoint.encoded
         change.truncationOffset = end
-        #expect(
-            harness.perform { $0.write(change, key: Harness.key, topicExists: true, token: $1, moment: $2) } == .done)
+        let reply = harness.perform { $0.write(change, key: Harness.key, topicExists: true, token: $1, moment: $2) }
+        #expect(reply?.code == code)
     }
 
     @Test func `prepared commits are decoded unchanged, and damaged ones never overlap`() {
@@ -79,26 +80,51 @@ import Transactions
     @Test func `a truncation keeps the acknowledgements below its offset`() {
         var harness = Harness()
         harness.initialize()
-        write(&harness, revision: 1, start: 10, [ShareStateBatch(12...30, .acknowledged)])
-        write(&harness, revision: 2, start: 10, truncatingAt: 20)
+        let first = harness.revision
+        write(&harness, revision: first + 1, start: 10, [ShareStateBatch(12...30, .acknowledged)])
+        write(&harness, revision: first + 2, start: 10, truncatingAt: 20)
         #expect(harness.reloaded().states[Harness.key]?.state.batches == [ShareStateBatch(12...19, .acknowledged)])
     }
 
     @Test func `a truncation lowers the start offset, and is not applied twice`() {
         var harness = Harness()
         harness.initialize()
-        write(&harness, revision: 1, start: 100)
-        write(&harness, revision: 2, start: 20, truncatingAt: 20)
+        let first = harness.revision
+        write(&harness, revision: first + 1, start: 100)
+        write(&harness, revision: first + 2, start: 20, truncatingAt: 20)
         #expect(harness.reloaded().states[Harness.key]?.state.startOffset == 20)
-        write(&harness, revision: 3, start: 25)
-        write(&harness, revision: 2, start: 20, truncatingAt: 20)
+        write(&harness, revision: first + 3, start: 25)
+        write(&harness, revision: first + 2, start: 20, truncatingAt: 20)
         #expect(harness.reloaded().states[Harness.key]?.state.startOffset == 25)
+    }
+
+    @Test(arguments: [nil, 0] as [Int64?]) func `a recreated state fences the deleted state's leader`(start: Int64?) {
+        var harness = Harness()
+        harness.initialize()
+        let first = harness.revision
+        write(&harness, revision: first + 1, start: 100)
+        harness.delete()
+        harness.wait(.milliseconds(5))
+        harness.initialize(at: start)
+        write(&harness, revision: first + 2, start: 101, expecting: .fencedStateEpoch)
+        #expect(harness.states[Harness.key]?.startOffset == start)
+        write(&harness, revision: harness.revision + 1, start: 1)
+    }
+
+    @Test func `revisions start over after a leader without checkpoints`() {
+        var harness = Harness()
+        harness.initialize()
+        #expect(harness.write(start: 5) == .done)
+        write(&harness, revision: 1, start: 6)
+        write(&harness, revision: 2, start: 7)
+        #expect(harness.states[Harness.key]?.startOffset == 7)
     }
 
     @Test func `a leader running an older release invalidates the checkpoint`() {
         var harness = Harness()
         harness.initialize()
-        write(&harness, revision: 1, start: 100)
+        let first = harness.revision
+        write(&harness, revision: first + 1, start: 100)
         #expect(harness.reloaded().states[Harness.key]?.state.checkpoint.isEmpty == false)
         harness.read(leaderEpoch: 1)
         #expect(harness.reloaded().states[Harness.key]?.state.checkpoint.isEmpty == true)

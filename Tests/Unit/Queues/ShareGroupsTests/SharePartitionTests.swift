@@ -360,13 +360,6 @@ final class SharePartitionHarness {
         #expect(harness.fetch(1, max: 5) == ["5-9 x1"])
     }
 
-    @Test func `a share partition does not adopt a recreated group's state`() {
-        let harness = SharePartitionHarness()
-        #expect(harness.window.matches(ShareState(stateEpoch: 1, startOffset: 0)))
-        #expect(!harness.window.matches(ShareState(stateEpoch: 1, startOffset: nil)))
-        #expect(!harness.window.matches(ShareState(stateEpoch: 2, startOffset: 0)))
-    }
-
     @Test func `a compacted record keeps its delivery count so its new state wins the merge`() throws {
         let harness = SharePartitionHarness()
         _ = harness.fetch(1, max: 20)

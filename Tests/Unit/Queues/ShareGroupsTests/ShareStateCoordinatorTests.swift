@@ -19,7 +19,7 @@ import Testing
         #expect(harness.read()?.code == .invalidRequest)
         #expect(harness.write()?.code == .invalidRequest)
         #expect(harness.initialize() == .done)
-        #expect(harness.read() == .state(ShareState(stateEpoch: 1, startOffset: nil)))
+        #expect(harness.read()?.stateWithoutCheckpoint == ShareState(stateEpoch: 1, startOffset: nil))
     }
 
     @Test func `a new leader fences the previous leader`() {
@@ -38,7 +38,8 @@ import Testing
         harness.write([.init(5...9, .acknowledged)], start: 2, completeCount: 5, leaderEpoch: 3)
         #expect(harness.initialize(epoch: 2, at: 0) == .done)
         #expect(harness.write(leaderEpoch: 3)?.code == .fencedStateEpoch)
-        #expect(harness.read(leaderEpoch: 3) == .state(ShareState(stateEpoch: 2, startOffset: 0, completeCount: 0)))
+        let state = harness.read(leaderEpoch: 3)?.stateWithoutCheckpoint
+        #expect(state == ShareState(stateEpoch: 2, startOffset: 0, completeCount: 0))
         #expect(harness.read(leaderEpoch: 2)?.code == .fencedLeaderEpoch)
         #expect(harness.initialize(epoch: 1)?.code == .fencedStateEpoch)
     }
