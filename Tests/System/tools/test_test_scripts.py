@@ -27,7 +27,7 @@ def run(tmp_path):
     for path in [*(f"Tools/scripts/{name}" for name in ("build", "install", "fuzz", "mutants", "thread-sanitizer")),
                  *(f".venv/bin/{name}" for name in ("python3", "make", "swift")), ".build/mutants/.build/control",
                  *(f".build/{build}/{name}" for build in ("release", "quick/release")
-                   for name in ("martlet", "simulate", "martletPackageTests.xctest"))]:
+                   for name in ("martlet", "ProduceConsume", "simulate", "martletPackageTests.xctest"))]:
         (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / path).write_text(STAND_IN)
         (tmp_path / path).chmod(0o755)
