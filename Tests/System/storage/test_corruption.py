@@ -1,7 +1,6 @@
 """A log that is corrupt below its recovery point is quarantined, reported everywhere, and restored by `log repair`."""
 import json
 import struct
-import json
 
 import pytest
 from command_line import martlet, run_martlet
@@ -46,6 +45,17 @@ def flip_bit(path, position):
         byte = file.read(1)
         file.seek(position)
         file.write(bytes([byte[0] ^ 1]))
+
+
+def test_verify_reports_a_partition_that_lost_all_segments_after_a_crash(make_broker):
+    broker = make_broker("log.durability=fsync", "log.flush.offset.checkpoint.interval.ms=50")
+    fill(broker.address, "t", 3)
+    until(lambda: "t 0 3" in recovery_points(broker))
+    broker.kill()
+    for path in broker.directory.glob("t-0/0*"):
+        path.unlink()
+    verified = run_martlet("log", "verify", str(broker.directory), check=False)
+    assert verified.returncode != 0 and "missing" in verified.stdout and "0-2" in verified.stdout, verified.stdout
 
 
 def test_corrupt_log_is_reported_and_repaired(make_broker):
