@@ -35,7 +35,7 @@ extension LocalShareGroups {
         }
         shares.amqp = queueFrontend?.sample
         shares.stalls = groups.values.flatMap(\.partitions.values).compactMap { partition in
-            (partition.refused.since ?? partition.waitingSince).flatMap {
+            (partition.refused.since ?? partition.waitingSince ?? partition.verifyingSince).flatMap {
                 QueueStall(partition.replica.id.topic, operation: .state, for: context.loop.now - $0)
             }
         }

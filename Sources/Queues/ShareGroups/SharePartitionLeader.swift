@@ -47,7 +47,7 @@ final class SharePartitionLeader {
     let group: LocalShareGroup
     private(set) var state = State.loading
     /// Set during `verify`. Delivery pauses, but acknowledgements continue.
-    private(set) var isVerifying = false
+    private(set) var verifyingSince: Instant?
     var window: SharePartition
     /// The log's recent leader epochs and the AMQP delivery bounds, for the next leader. Each write stores the latest
     /// checkpoint.
@@ -135,6 +135,7 @@ final class SharePartitionLeader {
     var isReadCommitted: Bool { group.settings.isReadCommitted ?? (queue.isQueue || queue.isDeclared) }
     var isClosed: Bool { if case .closed = state { true } else { false } }
     var isActive: Bool { if case .active = state { true } else { false } }
+    var isVerifying: Bool { verifyingSince != nil }
     /// Whether the stored state is being read, for loading or for `verify`.
     var isReadingState: Bool { if case .loading = state { true } else { isVerifying } }
 
@@ -316,7 +317,7 @@ final class SharePartitionLeader {
     /// new state.
     func verify() {
         guard case .active = state, !isVerifying else { return }
-        isVerifying = true
+        verifyingSince = loop.now
         continueVerifying()
     }
 
@@ -324,7 +325,7 @@ final class SharePartitionLeader {
         compareWithStoredState { [self] comparison in
             switch comparison {
             case .current, .outdated:
-                isVerifying = false
+                verifyingSince = nil
                 if comparison == .outdated { group.remove(self) }
                 group.serveParked()
             case .unknown(let code):

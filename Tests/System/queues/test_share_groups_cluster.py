@@ -93,6 +93,10 @@ def test_acquired_records_are_redelivered_without_a_timeout_after_a_broker_dies(
     assert sorted(worker.end()) == list(range(10))
 
 
+def health(cluster):
+    return martlet(cluster.servers, "cluster", "health", "-o", "json", check=False).stdout
+
+
 UNREPLICATED_STATE = ["share.coordinator.state.topic.replication.factor=1", "share.coordinator.state.topic.min.isr=1"]
 
 
@@ -104,11 +108,11 @@ def test_reset_applies_although_the_share_coordinator_is_down_when_a_worker_join
     martlet(cluster.servers, "work", "jobs", "-g", "workers", "--from-beginning", "-n", "1", "--exec", "false")
     martlet(cluster.servers, "produce", "jobs", input="1\n2\n")
     martlet(cluster.servers, "group", "reset", "workers", "jobs", "--to-offset", "2", "--execute")
-    leader, coordinator = cluster.leader("jobs"), cluster.leader("__share_group_state")
+    coordinator = cluster.leader("__share_group_state")
     coordinator.kill()
     worker = Worker(cluster)
     request.addfinalizer(worker.process.kill)
-    until(lambda: worker.records or "cannot load the share partition state" in leader.log.read_text())
+    until(lambda: worker.records or "stalled-queue" in health(cluster), 120)
     coordinator.start()
     until(lambda: lag(cluster) == "0")
     assert worker.end() == [2]

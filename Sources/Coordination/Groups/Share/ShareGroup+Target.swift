@@ -4,8 +4,8 @@
 // computes the new target assignment once the assignment interval has passed.
 //
 // Only partitions whose state the share coordinator has initialized are assigned; `partitions` tracks them. `attempts`
-// holds the initializations and deletions in progress, which time out after `shareInitializeRetryInterval`. A nil
-// `refreshAt` makes the next heartbeat check the topics.
+// holds the initializations and deletions in progress, until they finish or time out. A nil `refreshAt` makes the next
+// heartbeat check the topics.
 
 import Basics
 import ClusterImage

@@ -183,7 +183,8 @@ private final class ShareStateSender<Request: ShareStateRequest> {
         }
     }
 
-    /// A call is not retried once it is this old.
+    /// A call is not retried once it is this old. `ShareGroup` waits 30 seconds for a deletion, which must cover this
+    /// timeout and that of the last request.
     private static var timeout: Duration { .seconds(15) }
     /// Limits queued calls. More than one per led partition is rare.
     private static var maxWaiting: Int { 100_000 }
