@@ -53,11 +53,12 @@ extension PartitionLog {
         if end < previousEnd { ranges.append(end..<previousEnd) }
         // The fingerprint changed although no offsets are missing, so any record may differ.
         if ranges.isEmpty, let fingerprint = previous.fingerprint { ranges = [fingerprint.start..<fingerprint.end] }
-        guard let first = ranges.first else { return stillMissing(previous.missing) }
+        guard let first = ranges.first, let last = ranges.last else { return stillMissing(previous.missing) }
         // A new loss must not hide an earlier one, which may have left no visible gap.
         let earlier = previous.missing?.needsRefill == true ? previous.missing?.ranges ?? [] : []
         let before = earlier.map { $0.clamped(to: .zero..<first.lowerBound) }
-        return MissingRecords(before + ranges) ?? stillMissing(previous.missing)
+        let after = isExplained ? [] : earlier.map { $0.clamped(to: last.upperBound..<Offset(.max)) }
+        return MissingRecords(before + ranges + after) ?? stillMissing(previous.missing)
     }
 
     /// The missing records that the log has not fetched from its leader yet.

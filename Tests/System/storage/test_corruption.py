@@ -7,6 +7,7 @@ from command_line import martlet, run_martlet
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from harness import until
+from missing_records_fixtures import logs, lose_segment
 
 TOPICS = 15
 
@@ -56,6 +57,29 @@ def test_verify_reports_a_partition_that_lost_all_segments_after_a_crash(make_br
         path.unlink()
     verified = run_martlet("log", "verify", str(broker.directory), check=False)
     assert verified.returncode != 0 and "missing" in verified.stdout and "0-2" in verified.stdout, verified.stdout
+
+
+OTHER_DAMAGES = {
+    "none": lambda directory: None,
+    "a lost segment": lambda directory: lose_segment(directory, 1),
+    "a flipped bit": lambda directory: flip_bit(logs(directory)[0], 100),
+}
+
+
+@pytest.mark.parametrize("other_damage", OTHER_DAMAGES)
+def test_repair_after_a_crash_keeps_the_offsets_of_a_lost_last_segment(make_broker, other_damage):
+    broker = make_broker("log.durability=fsync", "log.flush.offset.checkpoint.interval.ms=50")
+    martlet(broker, "topic", "create", "t", "--partitions", "1", "-c", "internal.segment.bytes=1024")
+    fill(broker.address, "t", 40)
+    until(lambda: "t 0 40" in recovery_points(broker))
+    broker.kill()
+    lose_segment(broker.directory / "t-0", -1)
+    OTHER_DAMAGES[other_damage](broker.directory / "t-0")
+    run_martlet("log", "repair", broker.directory, "--drop-damaged", "--execute")
+    broker.start()
+    fill(broker.address, "t", 1)
+    assert "-39" in martlet(broker, "cluster", "health", check=False).stdout
+    assert martlet(broker, "consume", "t", "--offset", "40", "-e").stdout.split() == ["0" * 50]
 
 
 def test_corrupt_log_is_reported_and_repaired(make_broker):

@@ -24,8 +24,9 @@ DAMAGES = {
 }
 
 
+@pytest.mark.parametrize("repairs", [False, True])
 @pytest.mark.parametrize("damage", DAMAGES)
-def test_single_node_reports_missing_records_and_serves_the_rest(make_broker, damage):
+def test_single_node_reports_missing_records_and_serves_the_rest(make_broker, damage, repairs):
     broker = make_broker("log.segment.bytes=1048576")
     admin = AdminClient({"bootstrap.servers": broker.address})
     admin.create_topics([NewTopic("t", 1, 1)])["t"].result(30)
@@ -34,6 +35,8 @@ def test_single_node_reports_missing_records_and_serves_the_rest(make_broker, da
     DAMAGES[damage](broker.directory)
     verified = run_martlet("log", "verify", str(broker.directory), check=False, timeout=60)
     assert verified.returncode != 0 and "t-0" in verified.stdout and "missing" in verified.stdout, verified.stdout
+    if repairs:
+        run_martlet("log", "repair", broker.directory, "--execute")
     broker.start()
     found = read(broker.address, "t")
     assert len(found) < COUNT and all(offset == number for offset, number in found)

@@ -178,7 +178,9 @@ private struct RepairRun {
             }
             var repair = LogRepair(directory.directory(of: partition), fileSystem: files, report: report)
             if partition != RepairRun.metadata { try repair.recordLoss() }
-            endOffsets[partition] = try repair.run(isDamaged(report) ? mode : nil)
+            let end = try repair.run(isDamaged(report) ? mode : nil)
+            // Without segments, only the checkpoints know where the log starts.
+            if report.segments > 0 { endOffsets[partition] = end }
             for action in repair.actions { try write("repaired", text: "\(action)", of: partition) }
             for transaction in repair.doubtfulTransactions { try warn(about: transaction, in: partition) }
             let unrepairable = report.findings.filter { $0.kind == .metadataSnapshot || $0.kind == .unreadable }

@@ -96,25 +96,30 @@ package struct DirectoryCheck {
         }
     }
 
-    /// Returns a finding if the log has lost all segments, has unexplained gaps between them, or differs from its
+    /// Returns the offsets of a log that ends too early, has unexplained gaps between its segments, or differs from its
     /// fingerprint at the clean shutdown.
-    private func missing(_ report: LogReport, partition: TopicPartition) -> LogFinding? {
+    private func missingRecords(in report: LogReport, of partition: TopicPartition) -> MissingRecords? {
         let recorded = fingerprints?[partition]
         if recorded != nil, recorded == report.fingerprint { return nil }
+        let formerEnd = recorded?.end ?? checkpoints[DirectoryCheck.recoveryPoints]?[partition] ?? .zero
+        guard report.segments > 0 else {
+            let start = max(recorded?.start ?? .zero, checkpoints[DirectoryCheck.startOffsets]?[partition] ?? .zero)
+            return MissingRecords([min(start, formerEnd)..<formerEnd])
+        }
+        let lostTail = min(report.end, formerEnd)..<formerEnd
+        // Damage explains gaps and a changed fingerprint. After the last good batch, it also explains a short log.
+        if let lastDamage = report.findings.compactMap(\.damage?.offsets.lowerBound).max() {
+            return lastDamage < report.end ? MissingRecords([lostTail]) : nil
+        }
         // Compaction leaves gaps, too.
         let isCompacted =
             checkpoints[DirectoryCheck.cleanedOffsets]?.keys.contains { $0.topic == partition.topic } ?? true
-        var ranges = isCompacted ? [] : report.gaps
-        if report.segments == 0 {
-            let start = recorded?.start ?? checkpoints[DirectoryCheck.startOffsets]?[partition] ?? .zero
-            let end = recorded?.end ?? checkpoints[DirectoryCheck.recoveryPoints]?[partition] ?? start
-            ranges = start < end ? [start..<end] : []
-        } else if let recorded {
-            if recorded.end > report.end { ranges.append(report.end..<recorded.end) }
-            if ranges.isEmpty { ranges = [recorded.start..<recorded.end] }
-        }
-        guard let missing = MissingRecords(ranges) else { return nil }
-        return LogFinding(
+        return MissingRecords((isCompacted ? [] : report.gaps) + [lostTail])
+            ?? recorded.flatMap { MissingRecords([$0.start..<$0.end]) }
+    }
+
+    private func finding(for missing: MissingRecords, of partition: TopicPartition) -> LogFinding {
+        LogFinding(
             .missingRecords, path: directory(of: partition), offset: missing.start,
             text:
                 """
@@ -153,14 +158,10 @@ package struct DirectoryCheck {
             report.findings.append(LogFinding(.unreadable, path: file, text: reason))
         }
         // While a broker is running, the checkpoints may be older or newer than the log.
-        if !isBrokerRunning, !report.findings.contains(where: { $0.damage != nil }),
-            let finding = missing(report, partition: partition)
-        {
-            report.findings.append(finding)
-        }
-        guard !isBrokerRunning, report.segments > 0, !report.findings.contains(where: { $0.kind == .damagedEnd }) else {
-            return report
-        }
+        guard !isBrokerRunning else { return report }
+        report.missing = missingRecords(in: report, of: partition)
+        if let missing = report.missing { report.findings.append(finding(for: missing, of: partition)) }
+        guard report.segments > 0, !report.findings.contains(where: { $0.kind == .damagedEnd }) else { return report }
         for (index, name) in LogDirectory.checkpointNames.enumerated() {
             // After a crash the high watermark may be above the end of the synced records.
             guard index != DirectoryCheck.highWatermarks || isClean else { continue }

@@ -71,6 +71,8 @@ package struct LogReport: Sendable {
     /// Gaps between segments.
     package var gaps: [Range<Offset>] = []
     package var fingerprint: LogFingerprint?
+    /// The records that are gone, as opposed to damaged. Set by `DirectoryCheck`.
+    var missing: MissingRecords?
     /// Transactions that have lost their marker and run into an aborted transaction of the same producer. `offsets`
     /// extends from the start of the first to the start of the second.
     var unendedTransactions: [(producerId: Int64, offsets: Range<Offset>)] = []

@@ -72,17 +72,25 @@ package struct LogRepair {
     /// Records the offsets that the log has lost or will lose in the repair, so that the broker fetches them from
     /// another replica. Call before `run`, which removes the evidence. Not for the metadata log.
     package func recordLoss() throws(StorageError) {
-        let starts = report.findings.compactMap { finding -> Offset? in
-            if let damage = finding.damage { return damage.offsets.lowerBound }
-            if finding.kind == .missingRecords { return finding.offset }
-            return finding.kind == .checkpoint && finding.offset != nil ? report.end : nil
-        }
-        guard let start = starts.min() else { return }
+        guard let loss else { return }
         // An unreadable file is replaced.
         let earlier = try? MissingRecords(reading: directory, fileSystem: fileSystem)
-        if let earlier, earlier.needsRefill, earlier.start <= start { return }
-        let end = report.findings.compactMap(\.damage?.offsets.upperBound).reduce(start + 1, max)
-        try MissingRecords([start..<end], state: .repaired)?.write(to: directory, fileSystem: fileSystem)
+        if let earlier, earlier.needsRefill, earlier.start <= loss.start { return }
+        try loss.write(to: directory, fileSystem: fileSystem)
+    }
+
+    /// The operator chooses to remove damaged records, but not to lose missing ones. The broker must still report
+    /// those, and not reuse their offsets.
+    private var loss: MissingRecords? {
+        let damaged = report.findings.compactMap(\.damage?.offsets)
+        if let start = damaged.map(\.lowerBound).min() {
+            let removed = start..<damaged.map(\.upperBound).reduce(start + 1, max)
+            guard let missing = report.missing else { return MissingRecords([removed], state: .repaired) }
+            return MissingRecords([removed.clamped(to: .zero..<missing.start)] + missing.ranges)
+        }
+        if let missing = report.missing { return missing }
+        let endsBelowCheckpoint = report.findings.contains { $0.kind == .checkpoint && $0.offset != nil }
+        return endsBelowCheckpoint ? MissingRecords([report.end..<report.end + 1], state: .repaired) : nil
     }
 
     /// Runs the repair. Returns the new log end offset. `mode` may be nil if no batch is damaged.
