@@ -8,8 +8,11 @@ from chaos_cluster import LoopbackCluster
 from command_line import martlet
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
-from harness import BINARY, SUPPORT, until
+from harness import BINARY, SUPPORT, pause, resume_process, until
+from raw_client import RawClient
 from share_groups import NO_TIMEOUTS, SETTINGS
+
+DELETE_GROUPS = 42
 
 
 @pytest.fixture
@@ -116,3 +119,40 @@ def test_reset_applies_although_the_share_coordinator_is_down_when_a_worker_join
     coordinator.start()
     until(lambda: lag(cluster) == "0")
     assert worker.end() == [2]
+
+
+def state_isr(node):
+    admin = AdminClient({"bootstrap.servers": node.address, "log_level": 0})
+    return admin.list_topics(timeout=30).topics["__share_group_state"].partitions[0].isrs
+
+
+def group_log_end(node):
+    return martlet(node.address, "offsets", "__consumer_offsets", "--at", "latest").stdout
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("cluster", [["offsets.topic.num.partitions=1"]], indirect=True)
+def test_frozen_coordinator_does_not_delete_the_state_that_its_successor_initialized(cluster):
+    def work():
+        return martlet(cluster.servers, "work", "jobs", "-g", "workers", "--from-beginning", "-n", "1", "--timeout", "2m",
+                       timeout=180).stdout
+
+    martlet(cluster.servers, "produce", "jobs", input="0\n")
+    work()
+    frozen = cluster.leader("__consumer_offsets")
+    others = [node for node in cluster.nodes if node is not frozen]
+    assignment = "__share_group_state:0=" + ",".join(str(node.number) for node in others)
+    martlet(cluster.servers, "cluster", "reassign", "--assign", assignment, "--execute")
+    # Below its minimum ISR, the share coordinator makes the group coordinator retry the deletion.
+    others[1].kill()
+    until(lambda: state_isr(frozen) == [others[0].number])
+    before = group_log_end(frozen)
+    client = RawClient(frozen.address)
+    client.request(DELETE_GROUPS, 0, b"\0\0\0\1\0\7workers")
+    until(lambda: group_log_end(frozen) != before)
+    pause(frozen.process)
+    others[1].start()
+    assert work() == "0\n"
+    resume_process(frozen.process)
+    client.response()
+    until(lambda: lag(cluster) == "0")

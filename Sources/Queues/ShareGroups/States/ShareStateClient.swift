@@ -183,7 +183,7 @@ private final class ShareStateSender<Request: ShareStateRequest> {
         }
     }
 
-    /// A call is not retried once it is this old. `ShareGroup` waits 30 seconds for a deletion, which must cover this
+    /// A call is not sent once it is this old. `ShareGroup` waits 30 seconds for a deletion, which must cover this
     /// timeout and that of the last request.
     private static var timeout: Duration { .seconds(15) }
     /// Limits queued calls. More than one per led partition is rare.
@@ -235,7 +235,8 @@ private final class ShareStateSender<Request: ShareStateRequest> {
         outgoing = []
         var byDestination: [Destination: [PendingCall]] = [:]
         for pending in calls {
-            if let broker = client.coordinator(of: pending.key) {
+            // The deadline can pass while a call is queued, or while this broker is frozen.
+            if context.loop.now < pending.deadline, let broker = client.coordinator(of: pending.key) {
                 let brokers = context.view.image.brokers
                 let combinesGroups =
                     brokers[broker]?.supportsQueues ?? false && (broker != context.node.nodeId || brokers.count == 1)
