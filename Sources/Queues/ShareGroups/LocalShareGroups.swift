@@ -79,6 +79,9 @@ package final class LocalShareGroups {
     /// the response.
     private(set) lazy var maxConfirmationAge = Duration.milliseconds(
         min(5000, context.node.configuration[BrokerKeys.brokerSessionTimeoutMs] * 2 / 3))
+    /// See `SharePartitionLeader.needsVerifying`.
+    private(set) lazy var maxVerificationAge = Duration.milliseconds(
+        max(1000, context.node.configuration[BrokerKeys.groupShareMinSessionTimeoutMs] / 3))
     var counters = ShareCounters()
     var discardedRecords = DiscardedRecords()
     /// The size limit of a stored state; nil until the share state topic exists.

@@ -32,6 +32,8 @@ final class ShareFetchOperation {
     /// a few empty partitions: enough to tell the client to look for new leaders, without keeping the broker too busy
     /// to regain its session.
     private static let maxEmptyConfirmations = 16
+    /// Without this minimum wait, a member that fetches rarely and without waiting would never get records.
+    private static let verificationWait = Duration.milliseconds(100)
 
     private let group: LocalShareGroup
     private let request: ShareRequest
@@ -39,7 +41,7 @@ final class ShareFetchOperation {
     /// A snapshot from when the request arrived; set by `start`.
     private var session = ShareSession(holder: 0, connection: 0)
     private let respondWith: (ShareOutcome) -> Void
-    private let deadline: Instant
+    private var deadline: Instant
     private var state = State.reading
     private var timer: TimerToken?
     private var deliveries: [TopicIdPartition: ShareDelivery] = [:]
@@ -90,7 +92,13 @@ final class ShareFetchOperation {
             self.acknowledged = results
             self.respond()
         }
-        if request.closesSession || parameters.isRenewal { finishReading() } else { read() }
+        guard !request.closesSession, !parameters.isRenewal else { return finishReading() }
+        for key in session.partitions {
+            guard let partition = group.partitions[key], partition.needsVerifying else { continue }
+            partition.verify()
+            deadline = max(deadline, group.loop.now + ShareFetchOperation.verificationWait)
+        }
+        read()
     }
 
     // MARK: Reading

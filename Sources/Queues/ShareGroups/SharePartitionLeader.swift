@@ -74,6 +74,7 @@ final class SharePartitionLeader {
     /// Blocks writes during the backoff.
     private var isWaitingToRetry = false
     private var lastWrite = Instant(nanoseconds: .min)
+    private var lastRead = Instant(nanoseconds: .min)
     /// Until this time, the last successful write proves that no other broker leads the partition.
     private var confirmedUntil = Instant(nanoseconds: .min)
     private var appendWatch: Partition.WatchToken?
@@ -284,6 +285,7 @@ final class SharePartitionLeader {
         awaitUnackedMessages()
         self.window.invalidateExpiries()
         state = .active
+        lastRead = loop.now
         waitingSince = nil
         group.localGroups.preloader.finishLoading(stateKey)
         update()
@@ -313,6 +315,12 @@ final class SharePartitionLeader {
         }
     }
 
+    /// Whether the last contact with the coordinator is so old that the members may have timed out since. Their
+    /// sessions outlive that, and a reset in between.
+    var needsVerifying: Bool {
+        isActive && waitingSince == nil && max(lastRead, lastWrite) + group.localGroups.maxVerificationAge < loop.now
+    }
+
     /// Checks whether the group's offsets were reset. If so, unloads the share partition, and the next fetch loads the
     /// new state.
     func verify() {
@@ -326,6 +334,7 @@ final class SharePartitionLeader {
             switch comparison {
             case .current, .outdated:
                 verifyingSince = nil
+                lastRead = loop.now
                 if comparison == .outdated { group.remove(self) }
                 group.serveParked()
             case .unknown(let code):
@@ -353,6 +362,7 @@ final class SharePartitionLeader {
                 let isCurrent =
                     stored.stateEpoch == window.stateEpoch && (stored.startOffset != nil || !hadStoredStart)
                     && ShareCheckpoint.revision(of: stored.checkpoint) <= checkpoint.revision
+                    && !ShareCheckpoint.isTooFarAhead(checkpoint.revision, of: stored.checkpoint)
                 completion(isCurrent ? .current : .outdated)
             case .failure(let error): completion(error.code.invalidatesState ? .outdated : .unknown(error.code))
             }

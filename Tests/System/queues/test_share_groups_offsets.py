@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 from command_line import martlet
-from harness import BINARY, until
+from harness import BINARY, pause, resume_process, until
 from raw_client import RawClient
 from share_groups import SETTINGS, produce
 
@@ -92,6 +92,24 @@ def test_recreated_group_starts_at_its_offset_despite_a_pending_retry(queue, off
     martlet(queue, "produce", "jobs", input="".join(f"{number}\n" for number in range(10, 20)))
     create_group_at(queue, offset)
     assert work(queue, "-n", "1") == [str(offset)]
+
+
+@pytest.mark.parametrize("offset", [0, 15])
+def test_reset_applies_to_a_worker_that_timed_out_but_kept_its_session(make_broker, tmp_path, request, offset):
+    broker = make_broker(*SETTINGS, "group.share.min.session.timeout.ms=3000", "group.share.session.timeout.ms=5000")
+    martlet(broker, "topic", "create", "jobs", "--partitions", "1")
+    produce(broker.address, "jobs", 10)
+    output = tmp_path / "output"
+    with output.open("w") as file:
+        worker = subprocess.Popen([BINARY, "work", "jobs", "-g", "workers", "--from-beginning", "-b", broker.address], stdout=file)
+    request.addfinalizer(worker.kill)
+    until(lambda: lag(broker) == "0")
+    pause(worker)
+    until(lambda: "Empty" in martlet(broker, "group", "list").stdout)
+    martlet(broker, "produce", "jobs", input="".join(f"{number}\n" for number in range(10, 20)))
+    martlet(broker, "group", "reset", "workers", "jobs", "--to-offset", str(offset), "--execute")
+    resume_process(worker)
+    assert until(lambda: output.read_text().split()[10:])[0] == str(offset)
 
 
 def test_transaction_marker_does_not_count_as_lag(queue):

@@ -57,6 +57,12 @@ package struct ShareCheckpoint: Equatable, Sendable {
     /// state epochs, so only the revision distinguishes their states. One millisecond outranks one load.
     static func firstRevision(createdMs: Int64) -> Int64 { createdMs &* revisionsPerLoad }
 
+    /// Whether `revision` is too high for a leader that loaded the `stored` checkpoint or an earlier one. Its state was
+    /// then deleted, and initialized again by a coordinator whose clock is behind.
+    static func isTooFarAhead(_ revision: Int64, of stored: ByteSlice) -> Bool {
+        !stored.isEmpty && revision &- ShareCheckpoint.revision(of: stored) >= 2 * revisionsPerLoad
+    }
+
     /// Returns the checkpoint of a state whose start offset an operator has set. That offset refers to the current log,
     /// whose epochs the coordinator does not know. The delivery bounds still apply. `previous` is nil for a new state.
     static func afterReset(of previous: ByteSlice?) -> ShareCheckpoint {

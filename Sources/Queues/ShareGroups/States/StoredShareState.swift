@@ -74,8 +74,8 @@ package struct StoredShareState: Equatable, Sendable {
     /// Kafka or an older release has initialized or led the share partition.
     func wasInitialized(after change: ShareStateChange) -> Bool {
         let first = ShareCheckpoint.firstRevision(createdMs: createdMs)
-        return !change.checkpoint.isEmpty && change.revision < first
-            && first <= ShareCheckpoint.revision(of: checkpoint)
+        guard !change.checkpoint.isEmpty, first <= ShareCheckpoint.revision(of: checkpoint) else { return false }
+        return change.revision < first || ShareCheckpoint.isTooFarAhead(change.revision, of: checkpoint)
     }
 
     // MARK: Records

@@ -98,13 +98,14 @@ import Transactions
         #expect(harness.reloaded().states[Harness.key]?.state.startOffset == 25)
     }
 
-    @Test(arguments: [nil, 0] as [Int64?]) func `a recreated state fences the deleted state's leader`(start: Int64?) {
+    @Test(arguments: [nil, 0] as [Int64?], [5, -5] as [Int64])
+    func `a recreated state fences the deleted state's leader`(start: Int64?, clockStepMs: Int64) {
         var harness = Harness()
         harness.initialize()
         let first = harness.revision
         write(&harness, revision: first + 1, start: 100)
         harness.delete()
-        harness.wait(.milliseconds(5))
+        harness.now += clockStepMs
         harness.initialize(at: start)
         write(&harness, revision: first + 2, start: 101, expecting: .fencedStateEpoch)
         #expect(harness.states[Harness.key]?.startOffset == start)
