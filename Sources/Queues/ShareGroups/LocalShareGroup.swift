@@ -167,8 +167,12 @@ final class LocalShareGroup {
         if sessions.isEmpty, parked.isEmpty, partitions.isEmpty { localGroups.remove(self) }
     }
 
-    /// Checks whether a group without sessions has had its offsets reset.
-    func verifyUnused() { if sessions.isEmpty { for key in partitions.keys.sorted() { partitions[key]?.verify() } } }
+    /// Checks whether the offsets were reset. Skips the partitions that members are writing to, because a write checks that.
+    func verifyUnused() {
+        for key in partitions.keys.sorted() where sessions.isEmpty || partitions[key]?.waitingSince == nil {
+            partitions[key]?.verify()
+        }
+    }
 
     // MARK: Acknowledgements
 

@@ -154,8 +154,8 @@ package final class LocalShareGroups {
         }
     }
 
-    /// Reports why a group's records are waiting (`LocalShareGroup+Diagnostics`). Also makes a group without sessions
-    /// check for an offset reset, and waits up to a second for share partitions to load.
+    /// Reports why a group's records are waiting (`LocalShareGroup+Diagnostics`). Also makes the group check for an
+    /// offset reset, and waits up to a second for share partitions to load.
     package func explain(_ groupId: String, completion: @escaping ([ShareDiagnostic]) -> Void) {
         runOnOwner(
             groupId,
@@ -165,17 +165,23 @@ package final class LocalShareGroups {
             }, completion: completion)
     }
 
-    /// Makes a queue's leader detect that its group was reset, by sending it a diagnostics request. AMQP consumers stay
-    /// subscribed during a reset, so no new member triggers that check. If the request fails, the leader detects the
-    /// reset at its next write.
+    /// Makes the partition leaders detect that a group was reset or deleted, by sending a diagnostics request to every
+    /// broker. No new session triggers that check if AMQP consumers stay subscribed, or a member rejoins with its old
+    /// session. A leader that misses the request detects the reset at its next write or verification.
     package func announceReset(of groupId: String, completion: @escaping () -> Void) {
-        guard context.view.topic(groupId)?.configuration.queue.isQueue == true,
-            let leader = context.peers.leader(of: TopicPartition(groupId, 0)),
-            context.view.image.brokers[leader]?.supports(.queueRecovery) == true
-        else { return completion() }
-        guard leader != context.node.nodeId else { return explain(groupId) { _ in completion() } }
+        let peers = context.view.image.brokers.filter { id, broker in
+            id != context.node.nodeId && !broker.isFenced && broker.supports(.queueRecovery)
+        }
+        var remaining = peers.count + 1
+        let finish = {
+            remaining -= 1
+            if remaining == 0 { completion() }
+        }
         let request = DiagnosticRpc.shareRecords.request(name: groupId)
-        context.peers.send(leader, request: request, lane: .forwarding, timeout: .seconds(2)) { _ in completion() }
+        for id in peers.map(\.key).sorted() {
+            context.peers.send(id, request: request, lane: .forwarding, timeout: .seconds(2)) { _ in finish() }
+        }
+        explain(groupId) { _ in finish() }
     }
 
     /// Waits until `deadline` for share partitions that are still loading.

@@ -32,7 +32,8 @@ final class ShareFetchOperation {
     /// a few empty partitions: enough to tell the client to look for new leaders, without keeping the broker too busy
     /// to regain its session.
     private static let maxEmptyConfirmations = 16
-    /// Without this minimum wait, a member that fetches rarely and without waiting would never get records.
+    /// A fetch waits at least this long for a partition that is verifying its state, even if others have records. A
+    /// slow member would otherwise skip that partition every time.
     private static let verificationWait = Duration.milliseconds(100)
 
     private let group: LocalShareGroup
@@ -114,9 +115,11 @@ final class ShareFetchOperation {
         let partitions = session.partitions.compactMap {
             errors[$0] == nil && deliveries[$0] == nil ? leader(of: $0) : nil
         }
-        guard isPastDeadline || !errors.isEmpty || !deliveries.isEmpty || hasMinBytes(partitions) else {
-            return park(partitions)
+        let mayWait = !isPastDeadline && errors.isEmpty && deliveries.isEmpty
+        let awaitsVerification = partitions.contains {
+            $0.verifyingSince.map { group.loop.now < $0 + ShareFetchOperation.verificationWait } ?? false
         }
+        if mayWait, awaitsVerification || !hasMinBytes(partitions) { return park(partitions) }
         var emptyPartitions: [SharePartitionLeader] = []
         var budget = budget
         for partition in partitions {

@@ -10,7 +10,7 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from harness import BINARY, SUPPORT, pause, resume_process, until
 from raw_client import RawClient
-from share_groups import NO_TIMEOUTS, SETTINGS
+from share_groups import NO_TIMEOUTS, SETTINGS, share_consumer
 
 DELETE_GROUPS = 42
 
@@ -119,6 +119,22 @@ def test_reset_applies_although_the_share_coordinator_is_down_when_a_worker_join
     coordinator.start()
     until(lambda: lag(cluster) == "0")
     assert worker.end() == [2]
+
+
+@pytest.mark.parametrize("command", ["reset workers --to-earliest", "delete-offsets workers jobs", "delete workers"])
+def test_member_that_rejoins_with_its_old_session_starts_over(cluster, request, command):
+    martlet(cluster.servers, "group", "set", "workers", "share.auto.offset.reset=earliest")
+    martlet(cluster.servers, "produce", "jobs", input="0\n")
+    consumer = share_consumer(cluster.servers, "workers", "jobs", share_acknowledgement_mode="implicit")
+    request.addfinalizer(consumer.close)
+    until(lambda: consumer.poll(0.1))
+    consumer.commit_sync()
+    consumer.unsubscribe()
+    until(lambda: martlet(cluster.servers, "group", *command.split(), "-y", check=False).returncode == 0)
+    martlet(cluster.servers, "group", "set", "workers", "share.auto.offset.reset=earliest")
+    martlet(cluster.servers, "produce", "jobs", input="1\n")
+    consumer.subscribe(["jobs"])
+    assert until(lambda: consumer.poll(0.1))[0].value() == b"0"
 
 
 def state_isr(node):

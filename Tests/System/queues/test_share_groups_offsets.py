@@ -112,6 +112,16 @@ def test_reset_applies_to_a_worker_that_timed_out_but_kept_its_session(make_brok
     assert until(lambda: output.read_text().split()[10:])[0] == str(offset)
 
 
+def test_checks_for_a_reset_do_not_keep_a_slow_worker_on_one_partition(make_broker, tmp_path):
+    broker = make_broker(*SETTINGS, "group.share.min.session.timeout.ms=3000")
+    martlet(broker, "topic", "create", "jobs", "--partitions", "2")
+    for partition in "01":
+        martlet(broker, "produce", "jobs", "--partition", partition, input=f"{partition}\n" * 10)
+    work(broker, "-n", "6", "--exec", f"cat >>{tmp_path}/done; sleep 1.2")
+    done = "".join((tmp_path / "done").read_text().split())
+    assert set(done[2:]) == {"0", "1"}
+
+
 def test_transaction_marker_does_not_count_as_lag(queue):
     work(queue, "-n", "10")
     martlet(queue, "produce", "jobs", "--transactional-id", "books", input="10\n")

@@ -18,9 +18,7 @@ enum AlterShareOffsetsHandler {
     private typealias Topic = AlterShareGroupOffsetsResponse.AlterShareGroupOffsetsResponseTopic
     private typealias Partition = AlterShareGroupOffsetsResponse.AlterShareGroupOffsetsResponsePartition
 
-    /// A start offset of -1 clears the offset, and lower values are invalid. If the group belongs to a queue,
-    /// `announceReset` notifies the queue's leader before the response, because AMQP consumers stay subscribed during a
-    /// reset.
+    /// A start offset of -1 clears the offset, and lower values are invalid.
     static func handle(_ request: AlterShareGroupOffsetsRequest, call: Call) {
         if let code = validationError(request.groupId, shard: call.shard) { return fail(code, call: call) }
         call.startRemoteTime()
@@ -89,7 +87,7 @@ enum DeleteShareOffsetsHandler {
         let ids = Set(request.topics.compactMap { call.shard.view.topic($0.topicName)?.id })
         call.shard.shares.initializer.delete(topics: ids, of: request.groupId) { code, results in
             guard code == .none else { return fail(code, call: call) }
-            respond(to: request, codes: results, call: call)
+            call.shard.shares.announceReset(of: request.groupId) { respond(to: request, codes: results, call: call) }
         }
     }
 

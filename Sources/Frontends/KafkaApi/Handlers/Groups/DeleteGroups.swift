@@ -36,7 +36,9 @@ enum DeleteGroupsHandler {
                 call.startRemoteTime()
                 call.shard.shares.initializer.delete(partitions, of: groupId) { codes in
                     if let code = codes.values.first(where: \.isError) { return add(Result(refusing: groupId, code)) }
-                    delete(groupId, call: call, isLastAttempt: true, add: add)
+                    delete(groupId, call: call, isLastAttempt: true) { result in
+                        call.shard.shares.announceReset(of: groupId) { add(result) }
+                    }
                 }
             case .failure(let error): add(Result(refusing: groupId, error.code))
             }
