@@ -186,7 +186,9 @@ package struct MissingRecordRecovery: Sendable {
         _ recorded: [(directory: LogDirectory, checkpoints: LogDirectory.Checkpoints)], image: ClusterImage
     ) {
         for (directory, checkpoints) in recorded where !directory.health.isOffline {
-            let ends = checkpoints.fingerprints?.mapValues(\.end) ?? checkpoints.previousEnds
+            let ends =
+                checkpoints.fingerprints?.mapValues(\.end)
+                ?? checkpoints.recoveryPoints.merging(checkpoints.highWatermarks, uniquingKeysWith: max)
             for (id, end) in ends.sorted(by: { $0.key < $1.key }) where end > .zero {
                 let isKnown = local.state.withLock { $0.replicas[id] != nil || $0.quarantined[id] != nil }
                 guard !isKnown, let topic = image.topic(named: id.topic),

@@ -44,8 +44,10 @@ extension PartitionLog {
         }
         let isExplained = previous.missing?.state == .accepted || previous.missing?.state == .repaired
         let explained = isExplained ? previous.missing?.ranges ?? [] : []
-        var ranges = previous.isCompacted ? [] : try gaps().filter { gap in !explained.contains { $0.overlaps(gap) } }
-        if let start = previous.startOffset, !previous.isCompacted, start < startOffset, startOffset < endOffset {
+        // Compaction leaves gaps, too. They are suspect only if the fingerprint shows a change.
+        let ignoresGaps = previous.isCompacted && previous.fingerprint == nil
+        var ranges = ignoresGaps ? [] : try gaps().filter { gap in !explained.contains { $0.overlaps(gap) } }
+        if let start = previous.startOffset, !ignoresGaps, start < startOffset, startOffset < endOffset {
             ranges.insert(start..<startOffset, at: 0)
         }
         let end = endOffset
@@ -53,12 +55,11 @@ extension PartitionLog {
         if end < previousEnd { ranges.append(end..<previousEnd) }
         // The fingerprint changed although no offsets are missing, so any record may differ.
         if ranges.isEmpty, let fingerprint = previous.fingerprint { ranges = [fingerprint.start..<fingerprint.end] }
-        guard let first = ranges.first, let last = ranges.last else { return stillMissing(previous.missing) }
+        guard let first = ranges.first else { return stillMissing(previous.missing) }
         // A new loss must not hide an earlier one, which may have left no visible gap.
         let earlier = previous.missing?.needsRefill == true ? previous.missing?.ranges ?? [] : []
-        let before = earlier.map { $0.clamped(to: .zero..<first.lowerBound) }
-        let after = isExplained ? [] : earlier.map { $0.clamped(to: last.upperBound..<Offset(.max)) }
-        return MissingRecords(before + ranges + after) ?? stillMissing(previous.missing)
+        let kept = isExplained ? earlier.map { $0.clamped(to: .zero..<first.lowerBound) } : earlier
+        return MissingRecords(kept + ranges) ?? stillMissing(previous.missing)
     }
 
     /// The missing records that the log has not fetched from its leader yet.

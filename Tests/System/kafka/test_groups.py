@@ -212,7 +212,7 @@ def test_new_coordinator_drops_a_recreated_topics_offset_that_has_an_expiry_time
     admin = confluent_kafka.admin.AdminClient({"bootstrap.servers": groups_broker.address, "log_level": 0})
     admin.delete_topics(["t"])["t"].result(10)
     admin.create_topics([confluent_kafka.admin.NewTopic("t", PARTITIONS)])["t"].result(10)
-    groups_broker.kill()
+    groups_broker.lose_power()
     # Remove the tombstone, as if the coordinator had failed before the deletion.
     for path, size in sizes.items():
         os.truncate(path, size)

@@ -171,7 +171,7 @@ def transaction_log_sizes(broker):
 
 def lose_end_of_transaction_log(broker, sizes):
     """Simulates a power loss that removes the end of the transaction log, but not of other topics."""
-    broker.kill()
+    broker.lose_power()
     for path, size in sizes.items():
         os.truncate(path, size)
     broker.start()

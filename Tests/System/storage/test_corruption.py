@@ -59,10 +59,18 @@ def test_verify_reports_a_partition_that_lost_all_segments_after_a_crash(make_br
     assert verified.returncode != 0 and "missing" in verified.stdout and "0-2" in verified.stdout, verified.stdout
 
 
+def repair_flipped_bit(directory):
+    flip_bit(logs(directory)[0], 100)
+    run_martlet("log", "repair", directory.parent, "--drop-damaged", "--execute")
+
+
 OTHER_DAMAGES = {
     "none": lambda directory: None,
     "a lost segment": lambda directory: lose_segment(directory, 1),
     "a flipped bit": lambda directory: flip_bit(logs(directory)[0], 100),
+    "a damaged end": lambda directory: flip_bit(logs(directory)[-2], logs(directory)[-2].stat().st_size - 5),
+    "an earlier repair": repair_flipped_bit,
+    "unreadable recovery points": lambda directory: (directory.parent / "recovery-point-offset-checkpoint").write_text("?"),
 }
 
 
@@ -72,14 +80,44 @@ def test_repair_after_a_crash_keeps_the_offsets_of_a_lost_last_segment(make_brok
     martlet(broker, "topic", "create", "t", "--partitions", "1", "-c", "internal.segment.bytes=1024")
     fill(broker.address, "t", 40)
     until(lambda: "t 0 40" in recovery_points(broker))
+    until(lambda: "t 0 40" in (broker.directory / "replication-offset-checkpoint").read_text())
     broker.kill()
-    lose_segment(broker.directory / "t-0", -1)
     OTHER_DAMAGES[other_damage](broker.directory / "t-0")
+    lose_segment(broker.directory / "t-0", -1)
     run_martlet("log", "repair", broker.directory, "--drop-damaged", "--execute")
     broker.start()
     fill(broker.address, "t", 1)
     assert "-39" in martlet(broker, "cluster", "health", check=False).stdout
     assert martlet(broker, "consume", "t", "--offset", "40", "-e").stdout.split() == ["0" * 50]
+
+
+@pytest.mark.parametrize("repairs", [False, True])
+def test_unsynced_segment_that_vanishes_without_a_reboot_is_reported(make_broker, repairs):
+    broker = make_broker("replica.high.watermark.checkpoint.interval.ms=100")
+    martlet(broker, "topic", "create", "t", "--partitions", "1", "-c", "internal.segment.bytes=1024")
+    fill(broker.address, "t", 40)
+    until(lambda: "t 0 40" in (broker.directory / "replication-offset-checkpoint").read_text())
+    broker.kill()
+    lose_segment(broker.directory / "t-0", -1)
+    if repairs:
+        repair_flipped_bit(broker.directory / "t-0")
+    broker.start()
+    fill(broker.address, "t", 1)
+    assert "-39" in martlet(broker, "cluster", "health", check=False).stdout
+    assert martlet(broker, "consume", "t", "--offset", "40", "-e").stdout.split() == ["0" * 50]
+
+
+def test_repair_does_not_hide_a_lost_segment_between_damaged_batches(make_broker):
+    broker = make_broker()
+    martlet(broker, "topic", "create", "t", "--partitions", "1", "-c", "internal.segment.bytes=1024")
+    fill(broker.address, "t", 40)
+    broker.stop()
+    _, lost, later, *_ = logs(broker.directory / "t-0")
+    lose_segment(lost.parent, 1)
+    flip_bit(later, later.stat().st_size // 2)
+    repair_flipped_bit(lost.parent)
+    broker.start()
+    assert f"{int(lost.stem)}-{int(later.stem) - 1}" in martlet(broker, "cluster", "health", check=False).stdout
 
 
 def test_corrupt_log_is_reported_and_repaired(make_broker):

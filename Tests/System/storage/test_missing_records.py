@@ -36,6 +36,7 @@ def test_single_node_reports_missing_records_and_serves_the_rest(make_broker, da
     verified = run_martlet("log", "verify", str(broker.directory), check=False, timeout=60)
     assert verified.returncode != 0 and "t-0" in verified.stdout and "missing" in verified.stdout, verified.stdout
     if repairs:
+        (broker.directory / "recovery-point-offset-checkpoint").write_text("unreadable")
         run_martlet("log", "repair", broker.directory, "--execute")
     broker.start()
     found = read(broker.address, "t")
@@ -43,6 +44,7 @@ def test_single_node_reports_missing_records_and_serves_the_rest(make_broker, da
     missing = sorted(set(range(COUNT)) - {offset for offset, _ in found})
     missing_range = f"{missing[0]}-{missing[-1]}"
     assert any("ERROR" in line and "missing" in line and missing_range in line for line in broker.log.read_text().splitlines())
+    assert missing_range in verified.stdout
     for command in (["cluster", "health"], ["topic", "describe", "t"]):
         assert missing_range in martlet(broker, *command, check=False, timeout=60).stdout
     # Lost offsets are never reused, and the missing range is still reported after another restart.
@@ -52,6 +54,23 @@ def test_single_node_reports_missing_records_and_serves_the_rest(make_broker, da
     broker.start()
     assert read(broker.address, "t") == found + [(COUNT, 0)]
     assert missing_range in martlet(broker, "cluster", "health", check=False, timeout=60).stdout
+
+
+@pytest.mark.parametrize("repairs", [False, True])
+@pytest.mark.parametrize("index", [0, 1])
+def test_lost_last_segment_does_not_hide_an_earlier_one_of_a_compacted_log(make_broker, index, repairs):
+    broker = make_broker()
+    martlet(broker, "topic", "create", "t", "--partitions", "1", "-c", "internal.segment.bytes=200000")
+    fill(broker.address, "t")
+    martlet(broker, "topic", "set", "t", "cleanup.policy=compact", "min.compaction.lag.ms=3600000")
+    broker.stop()
+    lost, following, *_ = logs(broker.directory / "t-0")[index:]
+    lose_segment(lost.parent, index)
+    lose_segment(lost.parent, -1)
+    if repairs:
+        run_martlet("log", "repair", broker.directory, "--execute")
+    broker.start()
+    assert f'"{int(lost.stem)}-{int(following.stem) - 1}, ' in broker.log.read_text()
 
 
 def test_swapped_partition_directories_are_not_served_and_lose_nothing(make_broker):
@@ -64,6 +83,8 @@ def test_swapped_partition_directories_are_not_served_and_lose_nothing(make_brok
     for one, other in (("t-0", "t-1"), ("t-0", "u-0")):
         broker.stop()
         swap(broker.directory, one, other)
+        if other == "t-1":
+            assert "contains the log of t-1" in run_martlet("log", "repair", broker.directory, "--execute", code=1).stderr
         broker.start()
         missing_range = broker.log.read_text()
         assert f"contains the log of {other}" in missing_range or f"contains a log of topic {other[0]}" in missing_range

@@ -150,6 +150,11 @@ class Broker:
         self.process.kill()
         self.process.wait(timeout=30)
 
+    def lose_power(self):
+        """Kills the broker, and makes its next start see a reboot. The caller removes the unsynced data."""
+        self.kill()
+        (self.directory / ".lock").write_text("00000000-0000-0000-0000-000000000000")
+
     def is_running(self):
         return self.process is not None and self.process.poll() is None
 

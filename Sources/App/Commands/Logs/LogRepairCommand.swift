@@ -155,6 +155,13 @@ private struct RepairRun {
     private func execute(
         _ directory: DirectoryCheck, reports: [CheckedLog]
     ) throws -> Int32 {
+        // A repair removes the fingerprints by which the node recognizes swapped directories.
+        for checked in reports {
+            let path = directory.directory(of: checked.partition)
+            if let finding = checked.report.findings.first(where: { $0.kind == .unreadable && $0.path == path }) {
+                throw Failure("cannot repair \(path): \(finding.text)")
+            }
+        }
         let needsMode = reports.contains { $0.report.findings.contains { $0.damage != nil } }
         guard !needsMode || mode != nil else {
             throw UsageError(description: "some batches are damaged; choose --drop-damaged or --truncate")
@@ -179,6 +186,7 @@ private struct RepairRun {
             var repair = LogRepair(directory.directory(of: partition), fileSystem: files, report: report)
             if partition != RepairRun.metadata { try repair.recordLoss() }
             let end = try repair.run(isDamaged(report) ? mode : nil)
+            if mode == .dropDamaged { try recordLostEnd(of: checked, in: directory) }
             // Without segments, only the checkpoints know where the log starts.
             if report.segments > 0 { endOffsets[partition] = end }
             for action in repair.actions { try write("repaired", text: "\(action)", of: partition) }
@@ -194,6 +202,15 @@ private struct RepairRun {
             try write("repaired", text: "updated the checkpoints of \(path)")
         }
         return unrepairedCount == 0 ? 0 : Failure.Code.failure.rawValue
+    }
+
+    /// Damage at the end of a log hides whether later segments are missing. Once it is dropped, a second check finds all
+    /// offsets that must not be reused.
+    private func recordLostEnd(of checked: CheckedLog, in directory: DirectoryCheck) throws {
+        guard checked.report.findings.contains(where: { $0.kind == .damagedEnd }) else { return }
+        let report = try directory.check(checked.partition)
+        guard report.findings.contains(where: { $0.kind == .missingRecords }) else { return }
+        try LogRepair(directory.directory(of: checked.partition), fileSystem: files, report: report).recordLoss()
     }
 
     private func warn(about transaction: InterruptedTransaction, in partition: TopicPartition) throws {

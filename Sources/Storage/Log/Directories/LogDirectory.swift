@@ -257,14 +257,13 @@ package final class LogDirectory: Sendable {
         /// Whether the recovery point checkpoint is unreadable.
         package var lacksRecoveryPoints: Bool { unreadable.contains { $0.name == LogDirectory.recoveryPoints } }
 
-        /// An offset that the log of `partition` has reached before: its recovery point, or its high watermark if the
-        /// recovery points are lost. After a power failure the high watermark may be above the end of the synced
-        /// records.
+        /// The offset that the log of `partition` must still reach. Only a reboot excuses the loss of unsynced records
+        /// below the high watermark.
         package func previousEnd(of partition: TopicPartition) -> Offset {
-            (lacksRecoveryPoints ? highWatermarks : recoveryPoints)[partition] ?? .zero
+            max(previousEnds[partition] ?? .zero, unsynced == .present ? highWatermarks[partition] ?? .zero : .zero)
         }
 
-        /// `previousEnd` of all logs.
+        /// The recovery points, or the high watermarks if those are lost.
         package var previousEnds: [TopicPartition: Offset] { lacksRecoveryPoints ? highWatermarks : recoveryPoints }
     }
 

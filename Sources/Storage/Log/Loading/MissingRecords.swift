@@ -30,11 +30,18 @@ package struct MissingRecords: Hashable, Sendable, CustomStringConvertible {
     package private(set) var ranges: [Range<Offset>]
     package var state = State.found
 
-    /// Nil if nothing is missing.
+    /// Sorts the ranges, and merges those that overlap. Nil if nothing is missing.
     package init?(_ ranges: [Range<Offset>], state: State = .found) {
-        let found = ranges.filter { !$0.isEmpty }
-        guard !found.isEmpty else { return nil }
-        self.ranges = found
+        var merged: [Range<Offset>] = []
+        for range in ranges.sorted(by: { $0.lowerBound < $1.lowerBound }) where !range.isEmpty {
+            if let last = merged.last, last.overlaps(range) {
+                merged[merged.count - 1] = last.lowerBound..<max(last.upperBound, range.upperBound)
+            } else {
+                merged.append(range)
+            }
+        }
+        guard !merged.isEmpty else { return nil }
+        self.ranges = merged
         self.state = state
     }
 

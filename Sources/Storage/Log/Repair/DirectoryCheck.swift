@@ -101,21 +101,31 @@ package struct DirectoryCheck {
     private func missingRecords(in report: LogReport, of partition: TopicPartition) -> MissingRecords? {
         let recorded = fingerprints?[partition]
         if recorded != nil, recorded == report.fingerprint { return nil }
-        let formerEnd = recorded?.end ?? checkpoints[DirectoryCheck.recoveryPoints]?[partition] ?? .zero
-        guard report.segments > 0 else {
-            let start = max(recorded?.start ?? .zero, checkpoints[DirectoryCheck.startOffsets]?[partition] ?? .zero)
-            return MissingRecords([min(start, formerEnd)..<formerEnd])
+        func hasUnsyncedWrites() -> Bool {
+            let lock = try? CheckpointFile.content(path + "/" + LogDirectory.lockName, fileSystem: fileSystem)
+            return PageCacheId(of: path, fileSystem: fileSystem)?.matches(lock?.string ?? "") == true
         }
-        let lostTail = min(report.end, formerEnd)..<formerEnd
-        // Damage explains gaps and a changed fingerprint. After the last good batch, it also explains a short log.
-        if let lastDamage = report.findings.compactMap(\.damage?.offsets.lowerBound).max() {
-            return lastDamage < report.end ? MissingRecords([lostTail]) : nil
-        }
-        // Compaction leaves gaps, too.
+        // The same rule as in `LogDirectory.Checkpoints.previousEnd`.
+        let synced = checkpoints[DirectoryCheck.recoveryPoints]?[partition] ?? .zero
+        let committed = checkpoints[DirectoryCheck.highWatermarks]?[partition] ?? .zero
+        let lacksCommitted = committed > max(synced, report.end) && (lacksRecoveryPoints || hasUnsyncedWrites())
+        let formerEnd = recorded?.end ?? (lacksCommitted ? committed : synced)
+        let formerStart = max(recorded?.start ?? .zero, checkpoints[DirectoryCheck.startOffsets]?[partition] ?? .zero)
+        guard report.segments > 0 else { return MissingRecords([min(formerStart, formerEnd)..<formerEnd]) }
+        let damaged = report.findings.compactMap(\.damage?.offsets)
+        // Compaction leaves gaps, too. They are suspect only if the fingerprint shows a change.
         let isCompacted =
             checkpoints[DirectoryCheck.cleanedOffsets]?.keys.contains { $0.topic == partition.topic } ?? true
-        return MissingRecords((isCompacted ? [] : report.gaps) + [lostTail])
-            ?? recorded.flatMap { MissingRecords([$0.start..<$0.end]) }
+        var ranges = isCompacted && recorded == nil ? [] : report.gaps.filter { !damaged.contains(where: $0.overlaps) }
+        if report.end < formerEnd, damaged.allSatisfy({ $0.lowerBound < report.end }) {
+            ranges.append(report.end..<formerEnd)
+        }
+        guard let recorded else { return MissingRecords(ranges) }
+        if let start = report.fingerprint?.start, formerStart < start { ranges.append(formerStart..<start) }
+        guard ranges.isEmpty, damaged.isEmpty else { return MissingRecords(ranges) }
+        // Unless an unfinished repair has changed the fingerprint, any record may differ.
+        let earlier = try? MissingRecords(reading: directory(of: partition), fileSystem: fileSystem)
+        return earlier?.state == .repaired ? nil : MissingRecords([recorded.start..<recorded.end])
     }
 
     private func finding(for missing: MissingRecords, of partition: TopicPartition) -> LogFinding {
@@ -159,6 +169,15 @@ package struct DirectoryCheck {
         }
         // While a broker is running, the checkpoints may be older or newer than the log.
         guard !isBrokerRunning else { return report }
+        if let found = report.fingerprint, found.end > found.start, let own = fingerprints?[partition], own != found,
+            let owner = fingerprints?.filter({ $0.value == found }).keys.min()
+        {
+            report.findings.append(
+                LogFinding(
+                    .unreadable, path: directory(of: partition),
+                    text: "the directory contains the log of \(owner); restore the directory names"))
+            return report
+        }
         report.missing = missingRecords(in: report, of: partition)
         if let missing = report.missing { report.findings.append(finding(for: missing, of: partition)) }
         guard report.segments > 0, !report.findings.contains(where: { $0.kind == .damagedEnd }) else { return report }
@@ -200,7 +219,9 @@ package struct DirectoryCheck {
         let inventory = path + "/" + LogDirectory.inventoryName
         try fileSystem.storage.removeIfPresent(inventory)
         for (index, name) in LogDirectory.checkpointNames.enumerated() {
-            var offsets = checkpoints[index] ?? [:]
+            // Without recovery points, the high watermarks are the only evidence of a log that has vanished.
+            let fallback = index == DirectoryCheck.recoveryPoints ? checkpoints[DirectoryCheck.highWatermarks] : nil
+            var offsets = checkpoints[index] ?? fallback ?? [:]
             for (partition, end) in ends {
                 if index == DirectoryCheck.recoveryPoints {
                     offsets[partition] = end

@@ -74,21 +74,24 @@ package struct LogRepair {
     package func recordLoss() throws(StorageError) {
         guard let loss else { return }
         // An unreadable file is replaced.
-        let earlier = try? MissingRecords(reading: directory, fileSystem: fileSystem)
-        if let earlier, earlier.needsRefill, earlier.start <= loss.start { return }
-        try loss.write(to: directory, fileSystem: fileSystem)
+        guard let earlier = try? MissingRecords(reading: directory, fileSystem: fileSystem), earlier.state != .accepted
+        else { return try loss.write(to: directory, fileSystem: fileSystem) }
+        let state = earlier.state == .repaired ? loss.state : .found
+        let combined = MissingRecords(earlier.ranges + loss.ranges, state: state)
+        // A gap that an earlier repair has left is not a new loss.
+        if earlier.needsRefill, combined?.ranges == earlier.ranges { return }
+        try combined?.write(to: directory, fileSystem: fileSystem)
     }
 
     /// The operator chooses to remove damaged records, but not to lose missing ones. The broker must still report
     /// those, and not reuse their offsets.
     private var loss: MissingRecords? {
-        let damaged = report.findings.compactMap(\.damage?.offsets)
-        if let start = damaged.map(\.lowerBound).min() {
-            let removed = start..<damaged.map(\.upperBound).reduce(start + 1, max)
-            guard let missing = report.missing else { return MissingRecords([removed], state: .repaired) }
-            return MissingRecords([removed.clamped(to: .zero..<missing.start)] + missing.ranges)
+        // Damage at the end of the log has no known last offset.
+        let removed = report.findings.compactMap(\.damage?.offsets).map {
+            $0.lowerBound..<max($0.lowerBound + 1, min($0.upperBound, report.end))
         }
-        if let missing = report.missing { return missing }
+        if let missing = report.missing { return MissingRecords(removed + missing.ranges) }
+        if !removed.isEmpty { return MissingRecords(removed, state: .repaired) }
         let endsBelowCheckpoint = report.findings.contains { $0.kind == .checkpoint && $0.offset != nil }
         return endsBelowCheckpoint ? MissingRecords([report.end..<report.end + 1], state: .repaired) : nil
     }
