@@ -66,9 +66,13 @@ extension LocalReplicas {
                 return ignore(id, in: directory, history: history, reason: "the cluster has no such partition")
             }
             // A log that cannot be opened is quarantined.
-            _ = try? openExisting(
+            let replica = try? openExisting(
                 id, of: topic, image: image, configuration: configuration(of: topic, image: image), in: directory,
                 history: history)
+            // A reboot excuses a log that ends below its high watermark. The next startup will not know of the reboot.
+            if let replica, replica.log.endOffset < checkpoints.highWatermarks[id] ?? .zero {
+                state.withLock { _ = $0.directoriesMissingCheckpoints.insert(ObjectIdentifier(directory)) }
+            }
         }
     }
 
@@ -226,14 +230,15 @@ extension LocalReplicas {
     package func clearCleanShutdownMarkers() throws(StorageError) {
         for directory in directories {
             try takingOfflineOnStartupError(directory) { () throws(StorageError) in
-                // Without checkpoints, a later startup would treat the logs as lost.
-                let hasUnreadableCheckpoint = state.withLock {
+                // Without current checkpoints, a later startup would treat the logs as lost.
+                let needsCheckpoints = state.withLock {
                     $0.directoriesMissingCheckpoints.contains(ObjectIdentifier(directory))
                 }
-                if directory.lastAlive == nil || hasUnreadableCheckpoint {
-                    try ifSpaceAllows { () throws(StorageError) in
+                var hasCheckpoints = true
+                if directory.lastAlive == nil || needsCheckpoints {
+                    hasCheckpoints = try ifSpaceAllows { () throws(StorageError) in
                         try writeCheckpoints(of: directory)
-                        if hasUnreadableCheckpoint { try writeCleanerCheckpoint(of: directory) }
+                        if needsCheckpoints { try writeCleanerCheckpoint(of: directory) }
                     }
                 }
                 let hasUnopened = state.withLock { state in
@@ -242,7 +247,7 @@ extension LocalReplicas {
                 }
                 let isSaved = try ifSpaceAllows { () throws(StorageError) in try recovery.saveUnverified(in: directory)
                 }
-                try directory.clearCleanShutdownMarker(isRecovered: isSaved && !hasUnopened)
+                try directory.clearCleanShutdownMarker(isRecovered: isSaved && hasCheckpoints && !hasUnopened)
             }
         }
         syncSealedSegments()

@@ -59,7 +59,7 @@ package final class LocalReplicas: Sendable {
         var leadersAwaitingBucketCheck: Set<TopicPartition> = []
         /// For each replica, the leader epoch of the last unclean election that triggered a bucket check.
         var bucketCheckEpochs: [TopicIdPartition: LeaderEpoch] = [:]
-        /// Log directories with an unreadable checkpoint that has not been written again.
+        /// The log directories whose checkpoints startup must replace, because they are unreadable or ahead of a log.
         var directoriesMissingCheckpoints: Set<ObjectIdentifier> = []
         /// Topics whose checkpoint entries at startup would also apply to a new topic with the same name.
         var topicsCheckpointedWithoutId: Set<String> = []
