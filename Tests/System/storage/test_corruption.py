@@ -120,6 +120,18 @@ def test_repair_does_not_hide_a_lost_segment_between_damaged_batches(make_broker
     assert f"{int(lost.stem)}-{int(later.stem) - 1}" in martlet(broker, "cluster", "health", check=False).stdout
 
 
+def test_offset_of_a_dropped_last_record_is_not_reused(make_broker):
+    broker = make_broker()
+    fill(broker.address, "t", 3)
+    broker.stop()
+    [log] = logs(broker.directory / "t-0")
+    flip_bit(log, log.stat().st_size - 5)
+    run_martlet("log", "repair", broker.directory, "--drop-damaged", "--execute")
+    broker.start()
+    fill(broker.address, "t", 1)
+    assert martlet(broker, "consume", "t", "--offset", "3", "-e").stdout.split() == ["0" * 50]
+
+
 def test_corrupt_log_is_reported_and_repaired(make_broker):
     # Every record is fsynced before it is acknowledged, and the recovery point is checkpointed right after.
     broker = make_broker("log.durability=fsync", "log.flush.offset.checkpoint.interval.ms=50")

@@ -78,8 +78,8 @@ package struct LogRepair {
         else { return try loss.write(to: directory, fileSystem: fileSystem) }
         let state = earlier.state == .repaired ? loss.state : .found
         let combined = MissingRecords(earlier.ranges + loss.ranges, state: state)
-        // A gap that an earlier repair has left is not a new loss.
-        if earlier.needsRefill, combined?.ranges == earlier.ranges { return }
+        // A gap that an earlier repair has left is not a new loss, unless it is at the end of the log.
+        if earlier.needsRefill, combined?.ranges == earlier.ranges, loss.end <= report.end { return }
         try combined?.write(to: directory, fileSystem: fileSystem)
     }
 
