@@ -44,21 +44,23 @@ extension PartitionLog {
         }
         let isExplained = previous.missing?.state == .accepted || previous.missing?.state == .repaired
         let explained = isExplained ? previous.missing?.ranges ?? [] : []
-        // Compaction leaves gaps, too. They are suspect only if the fingerprint shows a change.
-        let ignoresGaps = previous.isCompacted && previous.fingerprint == nil
-        var ranges = ignoresGaps ? [] : try gaps().filter { gap in !explained.contains { $0.overlaps(gap) } }
-        if let start = previous.startOffset, !ignoresGaps, start < startOffset, startOffset < endOffset {
-            ranges.insert(start..<startOffset, at: 0)
+        var ranges: [Range<Offset>] = []
+        if let start = previous.startOffset, start < startOffset, startOffset < endOffset {
+            ranges.append(start..<startOffset)
         }
         let end = endOffset
         let previousEnd = max(previous.fingerprint?.end ?? .zero, previous.recoveryPoint)
         if end < previousEnd { ranges.append(end..<previousEnd) }
+        // Compaction leaves gaps, too. They are suspect only if something else shows that the files have changed.
+        if !previous.isCompacted || previous.fingerprint != nil || !ranges.isEmpty {
+            ranges += try gaps().filter { gap in !explained.contains { $0.overlaps(gap) } }
+        }
         // The fingerprint changed although no offsets are missing, so any record may differ.
         if ranges.isEmpty, let fingerprint = previous.fingerprint { ranges = [fingerprint.start..<fingerprint.end] }
-        guard let first = ranges.first else { return stillMissing(previous.missing) }
+        guard let first = ranges.map(\.lowerBound).min() else { return stillMissing(previous.missing) }
         // A new loss must not hide an earlier one, which may have left no visible gap.
         let earlier = previous.missing?.needsRefill == true ? previous.missing?.ranges ?? [] : []
-        let kept = isExplained ? earlier.map { $0.clamped(to: .zero..<first.lowerBound) } : earlier
+        let kept = isExplained ? earlier.map { $0.clamped(to: .zero..<first) } : earlier
         return MissingRecords(kept + ranges) ?? stillMissing(previous.missing)
     }
 

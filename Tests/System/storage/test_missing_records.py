@@ -57,13 +57,19 @@ def test_single_node_reports_missing_records_and_serves_the_rest(make_broker, da
 
 
 @pytest.mark.parametrize("repairs", [False, True])
+@pytest.mark.parametrize("crashes", [False, True])
 @pytest.mark.parametrize("index", [0, 1])
-def test_lost_last_segment_does_not_hide_an_earlier_one_of_a_compacted_log(make_broker, index, repairs):
+def test_lost_last_segment_does_not_hide_an_earlier_one_of_a_compacted_log(make_broker, index, crashes, repairs):
     broker = make_broker()
     martlet(broker, "topic", "create", "t", "--partitions", "1", "-c", "internal.segment.bytes=200000")
     fill(broker.address, "t")
     martlet(broker, "topic", "set", "t", "cleanup.policy=compact", "min.compaction.lag.ms=3600000")
     broker.stop()
+    if crashes:
+        broker.start()
+        broker.kill()
+    # The log tools recognize a compacted log by its entry in this file.
+    (broker.directory / "cleaner-offset-checkpoint").write_text("0\n1\nt 0 0\n")
     lost, following, *_ = logs(broker.directory / "t-0")[index:]
     lose_segment(lost.parent, index)
     lose_segment(lost.parent, -1)

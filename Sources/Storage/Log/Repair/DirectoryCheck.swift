@@ -113,12 +113,13 @@ package struct DirectoryCheck {
         let formerStart = max(recorded?.start ?? .zero, checkpoints[DirectoryCheck.startOffsets]?[partition] ?? .zero)
         guard report.segments > 0 else { return MissingRecords([min(formerStart, formerEnd)..<formerEnd]) }
         let damaged = report.findings.compactMap(\.damage?.offsets)
-        // Compaction leaves gaps, too. They are suspect only if the fingerprint shows a change.
+        let lacksTail = report.end < formerEnd && damaged.allSatisfy { $0.lowerBound < report.end }
+        var ranges = lacksTail ? [report.end..<formerEnd] : []
+        // Compaction leaves gaps, too. They are suspect only if something else shows that the files have changed.
         let isCompacted =
             checkpoints[DirectoryCheck.cleanedOffsets]?.keys.contains { $0.topic == partition.topic } ?? true
-        var ranges = isCompacted && recorded == nil ? [] : report.gaps.filter { !damaged.contains(where: $0.overlaps) }
-        if report.end < formerEnd, damaged.allSatisfy({ $0.lowerBound < report.end }) {
-            ranges.append(report.end..<formerEnd)
+        if !isCompacted || recorded != nil || lacksTail {
+            ranges += report.gaps.filter { !damaged.contains(where: $0.overlaps) }
         }
         guard let recorded else { return MissingRecords(ranges) }
         if let start = report.fingerprint?.start, formerStart < start { ranges.append(formerStart..<start) }
