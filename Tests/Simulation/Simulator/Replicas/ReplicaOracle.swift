@@ -4,7 +4,7 @@
 //   advances only as far as an operator requested.
 // - I2: Batches with the same end offset and epoch are identical, and their predecessors have the same epoch. This also
 //   applies to metadata logs.
-// - I3: A leader epoch has one leader.
+// - I3: A leader epoch has one leader, which does not resume it after a restart.
 // - I4: A leader's high watermark never decreases within its epoch.
 // - I5: While the ISR meets its minimum, the leader's maximal ISR includes every electable replica (KIP-966).
 // - I6: A running, verified replica that is in sync or eligible to lead has all committed records.
@@ -181,7 +181,8 @@ final class ReplicaOracle {
                 node: node.plan.name)
         }
         if let leader {
-            inspect(at: leader, replica: replica, key: key, node: node.plan.name, highWatermark: highWatermark)
+            let process = "\(node.plan.name) (start \(node.startCount))"
+            inspect(at: leader, replica: replica, key: key, node: process, highWatermark: highWatermark)
         }
         replica.leading = leader.map { ($0.epoch, highWatermark) }
         guard let state = newest?.topics[key.topic]?.partitions[key.partition] else { return }
