@@ -171,7 +171,8 @@ extension LocalReplicas {
             let view = log.view
             checkpoints.topicIds[id.topic] = entry.partition.topicId
             checkpoints.recoveryPoints[id] = log.recoveryPoint
-            checkpoints.highWatermarks[id] = entry.partition.highWatermark
+            // A truncation in progress has lowered only the log end offset.
+            checkpoints.highWatermarks[id] = min(entry.partition.highWatermark, view.end)
             // Kafka omits a start that equals the first segment's base offset, but it reveals the loss of that segment.
             if view.end > .zero || log.configuration.remoteId != nil { checkpoints.startOffsets[id] = view.startOffset }
         }

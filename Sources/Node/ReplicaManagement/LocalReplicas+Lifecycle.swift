@@ -45,9 +45,9 @@ extension LocalReplicas {
                 loaded.append((directory, checkpoints))
             }
         }
+        if hasFutures { try futures.resumeMoves(image) }
         recovery.findMissingDirectories(loaded, image: image)
         recovery.detectStaleDirectories()
-        if hasFutures { try futures.resumeMoves(image) }
         recovery.finishStartup()
     }
 

@@ -11,11 +11,13 @@ extension MissingRecordRecovery {
     /// Truncates the log at the first missing record so that the rest is refetched. Returns false if the log is busy.
     func startRefilling(_ replica: Partition, missing: MissingRecords) throws(StorageError) -> Bool {
         let log = replica.log
-        if missing.start < log.endOffset {
+        // A compacted log starts over. The leader may have expired the tombstones of the records that it would keep.
+        let startsOver = log.configuration.isCompacted || missing.start < log.localStartOffset
+        if startsOver || missing.start < log.endOffset {
             // A copy of this log has the same gap.
             local.futures.dropFuture(of: replica.id)
             let isTruncated = try modifyLogIfIdle(of: replica) { log throws(StorageError) in
-                guard missing.start < log.localStartOffset else {
+                guard startsOver else {
                     _ = try log.truncate(to: missing.start)
                     return
                 }

@@ -44,12 +44,12 @@ extension PartitionLog {
         }
         let isExplained = previous.missing?.state == .accepted || previous.missing?.state == .repaired
         let explained = isExplained ? previous.missing?.ranges ?? [] : []
-        var ranges: [Range<Offset>] = []
-        if let start = previous.startOffset, start < startOffset, startOffset < endOffset {
-            ranges.append(start..<startOffset)
-        }
         let end = endOffset
         let previousEnd = max(previous.fingerprint?.end ?? .zero, previous.recoveryPoint)
+        // A follower that skips to its leader's log start offset checkpoints that only afterward.
+        let hasSkipped = startOffset == end && end > previousEnd
+        var ranges: [Range<Offset>] = []
+        if let start = previous.startOffset, start < startOffset, !hasSkipped { ranges.append(start..<startOffset) }
         if end < previousEnd { ranges.append(end..<previousEnd) }
         // Compaction leaves gaps, too. They are suspect only if something else shows that the files have changed.
         if !previous.isCompacted || previous.fingerprint != nil || !ranges.isEmpty {

@@ -17,8 +17,8 @@ extension PartitionLog {
     /// The offsets will be reused, so the caller must write the recovery point and cleaner checkpoints before the next
     /// append. If the call fails and `needsTruncationRetry` is true, it must be retried.
     ///
-    /// `saveRecoveryPoint` is called before any file changes if synced records are removed. Without it, a crash during
-    /// the truncation can leave a log that ends below its checkpointed recovery point, which startup reports as a loss.
+    /// `saveRecoveryPoint` is called before any file changes. Without it, a crash during the truncation can leave a log
+    /// that ends below its checkpointed recovery point or high watermark, which startup reports as a loss.
     /// On a full disk, the truncation accepts that risk, because it may be what frees the space.
     ///
     /// The log is never truncated below its first local segment; that takes `truncateFully`.
@@ -33,12 +33,11 @@ extension PartitionLog {
             // Reads and retries need the indexes until the log is reloaded.
             if !needsTruncationRetry { try view.segments[point.segment].pinIndexes() }
             let checkpointedIndexes = readCheckpointedIndexes(before: point)
-            let removesSynced = recoveryPoint > point.end || needsTruncationRetry
             for segment in view.segments[point.segment...] { segment.invalidatePaths() }
             try truncating { () throws(StorageError) in
                 lowerEnd(to: point)
                 do throws(StorageError) {
-                    if removesSynced { try saveRecoveryPoint() }
+                    try saveRecoveryPoint()
                 } catch {
                     guard error.isOutOfResources else { throw error }
                 }

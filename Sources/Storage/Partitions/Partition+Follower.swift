@@ -162,7 +162,7 @@ extension Partition {
     // MARK: Truncation
 
     /// Truncates the log on `pool` to the offset that `target` computes, where it diverges from the leader's.
-    /// `checkpoint` writes the log directory's checkpoints. It is called before synced records are removed, and before
+    /// `checkpoint` writes the log directory's checkpoints. It is called before any records are removed, and before
     /// the next append. `completion` runs on `loop`, once per attempt if the truncation is retried.
     package func truncate(
         to target: @escaping @Sendable (PartitionLog) -> Offset, in epoch: LeaderEpoch, pool: any Pool,

@@ -241,6 +241,7 @@ def test_swap_interrupted_between_renames_is_completed_on_startup(make_jbod):
     jbod.broker.start()
     until(lambda: jbod.is_only_in(target))
     assert records(jbod.address) == found
+    assert "records are missing" not in jbod.broker.log.read_text()
 
 
 # After the first chunk, a move makes no progress for an hour.

@@ -3,6 +3,7 @@
 The loss is reported, and the records are recovered from other replicas.
 """
 import contextlib
+import itertools
 import json
 import shutil
 import time
@@ -170,6 +171,18 @@ def test_log_that_lost_its_only_segment_is_not_treated_as_empty(make_broker):
     assert "0-9" in martlet(broker, "cluster", "health", check=False, timeout=60).stdout
 
 
+def test_lost_segment_before_an_empty_one_is_reported_after_a_crash(make_broker):
+    broker = make_broker()
+    fill(broker.address, "t", count=10)
+    broker.stop()
+    broker.start()
+    broker.kill()
+    lose_segment(broker.directory / "t-0", 0)
+    (broker.directory / f"t-0/{10:020}.log").touch()
+    broker.start()
+    assert "records are missing partition=t-0 offsets=0-9" in broker.log.read_text()
+
+
 def test_missing_partition_metadata_file_is_recreated(make_broker):
     broker = make_broker()
     fill(broker.address, "t", count=10)
@@ -260,3 +273,34 @@ def test_a_refilled_replica_compacts_its_log_from_the_start(make_node, lost):  #
     stop_follower()
     start_follower("true")
     until(lambda: has_old_value() is False, 30)
+
+
+def test_a_refilled_replica_drops_a_value_whose_tombstone_has_expired(make_node):  # noqa: F811
+    port = free_port()
+    leader = make_node(port, controller_quorum_voters=f"1@127.0.0.1:{port}", log_cleaner_backoff_ms=10)
+    follower = make_node(controller_quorum_voters=f"1@127.0.0.1:{port}", log_cleaner_enable="false")
+    for node in (leader, follower):
+        node.start()
+    until(lambda: len(live(leader.address)) == 2)
+    config = {"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "0"}
+    admin = AdminClient({"bootstrap.servers": leader.address})
+    admin.create_topics([NewTopic("t", 1, replica_assignment=[[1, 2]], config=config)])["t"].result(30)
+    producer = Producer({"bootstrap.servers": leader.address})
+    timestamps = itertools.count(int(time.time() * 1000) - 60_000, 2)
+
+    def write_segment(key, value):
+        producer.produce("t", value, key, timestamp=next(timestamps))
+        assert producer.flush(60) == 0
+
+    def has_tombstone_expired():
+        write_segment("other", "value")
+        return "deleted-key" not in martlet(leader, "consume", "t", "--offset", "start", "-e", "-K", ":").stdout
+
+    write_segment("deleted-key", "value")
+    write_segment("deleted-key", None)
+    stop(follower)
+    lose_segment(follower.directory / "t-0", -1)
+    until(has_tombstone_expired)
+    follower.start()
+    in_sync([leader, follower], "t", 2)
+    assert not any(b"deleted-key" in log.read_bytes() for log in logs(follower.directory / "t-0"))

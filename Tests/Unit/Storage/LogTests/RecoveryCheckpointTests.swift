@@ -225,6 +225,18 @@ private let maxTailEntries = 2 * (512 + 32)
         #expect(try readAll(recovered, from: Offset(1)).count == 99)
     }
 
+    @Test func aTruncationOfUnsyncedRecordsCheckpointsTheNewEndFirst() throws {
+        let disk = IndexedLog()
+        let log = try disk.open()
+        try log.appendNumbers(100)
+        let size = log.size
+        var saved: (end: Offset, size: Int?)?
+        _ = try log.truncate(to: Offset(50)) { () throws(StorageError) in
+            saved = (log.endOffset, try? disk.file(segmentName + ".log").size())
+        }
+        #expect(saved?.end == Offset(50) && saved?.size == size)
+    }
+
     @Test func aTruncationLowersTheRecoveryPointFirstAndCancelsCheckpoints() throws {
         let disk = IndexedLog()
         let log = try disk.open()
