@@ -8,7 +8,7 @@ import Partitions
 import Synchronization
 
 extension MissingRecordRecovery {
-    /// Truncates the log at the first missing record so that the rest is refetched. Returns false if the log is busy.
+    /// Truncates or empties the log so that the missing records are refetched. Returns false if the log is busy.
     func startRefilling(_ replica: Partition, missing: MissingRecords) throws(StorageError) -> Bool {
         let log = replica.log
         // A compacted log starts over. The leader may have expired the tombstones of the records that it would keep.
