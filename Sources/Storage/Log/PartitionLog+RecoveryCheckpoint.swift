@@ -85,6 +85,18 @@ extension PartitionLog {
         }
     }
 
+    /// Starts writeback of the files of `prepared`, and waits for that of the records. A file that cannot be opened is
+    /// left to the whole-disk sync that follows.
+    func writeBackFiles(of prepared: PreparedRecoveryCheckpoint) throws(FileError) {
+        for path in [prepared.temporaryPath, prepared.segment.path(.offsetIndex), prepared.segment.path(.timeIndex)] {
+            guard let (file, size) = try? fileSystem.storage.openWithSize(path, mode: .update) else { continue }
+            file.startWriteback(0..<size)
+        }
+        guard let records = try? prepared.segment.file() else { return }
+        records.startWriteback(0..<prepared.size)
+        try records.awaitWriteback(0..<prepared.size)
+    }
+
     /// Does nothing if the log was truncated or moved since the checkpoint was prepared.
     package func commit(_ prepared: PreparedRecoveryCheckpoint) throws(StorageError) {
         try withMaintenanceLock { () throws(StorageError) in

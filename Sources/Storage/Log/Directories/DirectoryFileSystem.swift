@@ -184,6 +184,8 @@ private final class DirectoryFile: File {
     /// Preallocation is skipped on a nearly full disk, so that each log takes only the space it needs.
     func allocate(_ range: Range<Int>) -> Bool { !health.isLowOnSpace && inner.allocate(range) }
 
+    func startWriteback(_ range: Range<Int>) { inner.startWriteback(range) }
+
     /// Not guarded, because recovery calls this to discard an error of the previous process.
     func awaitWriteback(_ range: Range<Int>) throws(FileError) { try inner.awaitWriteback(range) }
 

@@ -53,6 +53,7 @@ package struct RecoveryCheckpointer: Sendable {
         }
         var synced: [Prepared] = []
         if prepared.count >= LogDirectory.minFilesForDiskSync, let disk = directory.disk {
+            try writeBack(prepared)
             var targets: [(log: PartitionLog, target: PartitionLog.SyncTarget)] = []
             for entry in prepared {
                 let target = attempt { () throws(StorageError) in try entry.log.beginSync() }
@@ -72,6 +73,18 @@ package struct RecoveryCheckpointer: Sendable {
         if !synced.isEmpty { try saveRecoveryPoints() }
         for (log, checkpoint) in synced { _ = attempt { () throws(StorageError) in try log.commit(checkpoint) } }
         if let failure { throw failure }
+    }
+
+    /// Writes one log at a time to disk. A whole-disk sync would queue all their files at once, ahead of the syncs that
+    /// producers wait for.
+    private func writeBack(_ prepared: [Prepared]) throws(StorageError) {
+        do throws(FileError) {
+            for (log, checkpoint) in prepared { try log.writeBackFiles(of: checkpoint) }
+        } catch {
+            // The log may have moved to another disk since it was selected.
+            if error.path.hasPrefix(directory.path + "/") { directory.health.fail(.file(error)) }
+            throw .file(error)
+        }
     }
 
     /// Returns the logs for this round, those with the most new data first. A sweep that exceeds the limits continues

@@ -298,7 +298,8 @@ private let maxTailEntries = 2 * (512 + 32)
         var saveCount = 0
         files.takeCalls()
         for _ in 0..<18 { try checkpointer.runRound(logs) { () throws(StorageError) in saveCount += 1 } }
-        #expect(files.takeCalls() == [.syncDisk] && saveCount == 1)
+        let waits = files.takeCalls().filter { if case .writeback = $0 { false } else { true } }
+        #expect(waits == Array(repeating: .awaitWriteback, count: logs.count) + [.syncDisk] && saveCount == 1)
         #expect(logs.allSatisfy { $0.recoveryPoint == Offset(2) && $0.bytesSinceRecoveryCheckpoint == 0 })
     }
 
