@@ -71,7 +71,7 @@ extension LocalReplicas {
                 history: history)
             // A reboot excuses a log that ends below its high watermark. The next startup will not know of the reboot.
             if let replica, replica.log.endOffset < checkpoints.highWatermarks[id] ?? .zero {
-                state.withLock { _ = $0.directoriesMissingCheckpoints.insert(ObjectIdentifier(directory)) }
+                state.withLock { _ = $0.directoriesToCheckpoint.insert(ObjectIdentifier(directory)) }
             }
         }
     }
@@ -85,7 +85,7 @@ extension LocalReplicas {
             // A full disk must not prevent startup.
             guard error.isOutOfResources else { throw error }
         }
-        state.withLock { _ = $0.directoriesMissingCheckpoints.insert(ObjectIdentifier(directory)) }
+        state.withLock { _ = $0.directoriesToCheckpoint.insert(ObjectIdentifier(directory)) }
         logger.error(
             "log", message: "cannot read a checkpoint file; starting without it",
             fields: [
@@ -232,7 +232,7 @@ extension LocalReplicas {
             try takingOfflineOnStartupError(directory) { () throws(StorageError) in
                 // Without current checkpoints, a later startup would treat the logs as lost.
                 let needsCheckpoints = state.withLock {
-                    $0.directoriesMissingCheckpoints.contains(ObjectIdentifier(directory))
+                    $0.directoriesToCheckpoint.contains(ObjectIdentifier(directory))
                 }
                 var hasCheckpoints = true
                 if directory.lastAlive == nil || needsCheckpoints {

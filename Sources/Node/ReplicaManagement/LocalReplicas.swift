@@ -60,7 +60,7 @@ package final class LocalReplicas: Sendable {
         /// For each replica, the leader epoch of the last unclean election that triggered a bucket check.
         var bucketCheckEpochs: [TopicIdPartition: LeaderEpoch] = [:]
         /// The log directories whose checkpoints startup must replace, because they are unreadable or ahead of a log.
-        var directoriesMissingCheckpoints: Set<ObjectIdentifier> = []
+        var directoriesToCheckpoint: Set<ObjectIdentifier> = []
         /// Topics whose checkpoint entries at startup would also apply to a new topic with the same name.
         var topicsCheckpointedWithoutId: Set<String> = []
         /// Partitions whose directories contain another partition's log.

@@ -168,7 +168,7 @@ final class LocalShareGroup {
     }
 
     /// Checks whether the offsets were reset. Skips the partitions that members are writing to, because a write checks that.
-    func verifyUnused() {
+    func checkForReset() {
         for key in partitions.keys.sorted() where sessions.isEmpty || partitions[key]?.waitingSince == nil {
             partitions[key]?.verify()
         }

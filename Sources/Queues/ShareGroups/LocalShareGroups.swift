@@ -160,7 +160,7 @@ package final class LocalShareGroups {
         runOnOwner(
             groupId,
             work: { owner, finish in
-                owner.groups[groupId]?.verifyUnused()
+                owner.groups[groupId]?.checkForReset()
                 owner.explain(groupId, by: owner.context.loop.now + .seconds(1), finish: finish)
             }, completion: completion)
     }

@@ -17,13 +17,13 @@ extension PartitionLog {
     /// The offsets will be reused, so the caller must write the recovery point and cleaner checkpoints before the next
     /// append. If the call fails and `needsTruncationRetry` is true, it must be retried.
     ///
-    /// `saveRecoveryPoint` is called before any file changes. Without it, a crash during the truncation can leave a log
+    /// `saveCheckpoints` is called before any file changes. Without it, a crash during the truncation can leave a log
     /// that ends below its checkpointed recovery point or high watermark, which startup reports as a loss.
     /// On a full disk, the truncation accepts that risk, because it may be what frees the space.
     ///
     /// The log is never truncated below its first local segment; that takes `truncateFully`.
     package func truncate(
-        to offset: Offset, saveRecoveryPoint: () throws(StorageError) -> Void = { () throws(StorageError) in }
+        to offset: Offset, saveCheckpoints: () throws(StorageError) -> Void = { () throws(StorageError) in }
     ) throws(StorageError) -> Offset {
         guard offset < endOffset || needsTruncationRetry else { return endOffset }
         try withMaintenanceLock { () throws(StorageError) in
@@ -37,7 +37,7 @@ extension PartitionLog {
             try truncating { () throws(StorageError) in
                 lowerEnd(to: point)
                 do throws(StorageError) {
-                    try saveRecoveryPoint()
+                    try saveCheckpoints()
                 } catch {
                     guard error.isOutOfResources else { throw error }
                 }

@@ -176,7 +176,7 @@ extension Partition {
             if end < log.view.segments[0].base {
                 try log.truncateReplicaFully(startingAt: end)
             } else {
-                _ = try log.truncate(to: end, saveRecoveryPoint: checkpoint)
+                _ = try log.truncate(to: end, saveCheckpoints: checkpoint)
             }
             // The leader may not know epochs without records.
             log.removeEmptyEpochs()
