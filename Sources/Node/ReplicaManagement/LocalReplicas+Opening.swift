@@ -236,7 +236,10 @@ extension LocalReplicas {
                 // log's first (`SyncPolicy.syncsFirstRecords`).
                 !syncsEveryRecord && log.endOffset > .zero
             }
-        return OpenedLog(log: log, missing: try log.missing(since: previous), isEndUncertain: isEndUncertain)
+        let missing = try log.missing(since: previous)
+        // The gaps are the only evidence of a new loss until the caller has saved it.
+        if missing == nil || missing == knownMissing { try log.beginRecordingCompactionGaps() }
+        return OpenedLog(log: log, missing: missing, isEndUncertain: isEndUncertain)
     }
 
     /// Restores the offset below which `log` is compacted. A new or shortened log must not inherit that offset from its

@@ -88,20 +88,24 @@ extension PartitionLog {
         }
     }
 
-    /// Replaces the `old` segments with the compacted segment of `size` bytes at `base`. Returns the old files'
+    /// Replaces the `old` segments with the compacted segment of `size` bytes at `offsets`. Returns the old files'
     /// `.deleted` paths, which the caller removes later. Throws `.closed` if the old segments are no longer in the log.
     /// A failure once renaming has begun disables maintenance (such as retention and compaction) on this log, and the
     /// next startup completes or undoes the swap.
-    func swap(_ old: [Segment], with base: Offset, size: Int, reclamation: Segment.ReclamationState = .untouched)
-        throws(StorageError) -> [String]
-    {
+    func swap(
+        _ old: [Segment], with offsets: Range<Offset>, size: Int, reclamation: Segment.ReclamationState = .untouched
+    ) throws(StorageError) -> [String] {
         var hasBegun = false
         do {
             return try withMaintenanceLock { () throws(StorageError) in
                 guard let range = position(of: old) else { throw .closed }
+                // Reclamation keeps the last batch, so it leaves no new gap.
+                if reclamation != .emptied {
+                    try recordCompactionGap(offsets.upperBound..<view.segments[range.upperBound].base)
+                }
                 try PartitionLog.pinOpen(old)
                 hasBegun = true
-                return try swapFiles(old, base: base, size: size, range: range, reclamation: reclamation)
+                return try swapFiles(old, base: offsets.lowerBound, size: size, range: range, reclamation: reclamation)
             }
         } catch {
             if hasBegun { endMaintenance() }

@@ -51,9 +51,13 @@ extension PartitionLog {
         var ranges: [Range<Offset>] = []
         if let start = previous.startOffset, start < startOffset, !hasSkipped { ranges.append(start..<startOffset) }
         if end < previousEnd { ranges.append(end..<previousEnd) }
-        // Compaction leaves gaps, too. They are suspect only if something else shows that the files have changed.
-        if !previous.isCompacted || previous.fingerprint != nil || !ranges.isEmpty {
-            ranges += try gaps().filter { gap in !explained.contains { $0.overlaps(gap) } }
+        // Without a record of compaction, its gaps are suspect only if something else shows that files have changed.
+        let compacted = try CompactionGaps.read(in: directory, fileSystem: fileSystem)
+        if compacted != nil || !previous.isCompacted || previous.fingerprint != nil || !ranges.isEmpty {
+            let all = try gaps()
+            let lost = compacted?.unexplained(all) ?? all
+            // The result replaces the earlier report, so it repeats the known gaps along with a new one.
+            if !RangeSet(lost).subtracting(RangeSet(explained)).isEmpty { ranges += lost }
         }
         // The fingerprint changed although no offsets are missing, so any record may differ.
         if ranges.isEmpty, let fingerprint = previous.fingerprint { ranges = [fingerprint.start..<fingerprint.end] }

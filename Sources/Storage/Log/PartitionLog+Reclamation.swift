@@ -133,7 +133,7 @@ extension PartitionLog {
             return []
         }
         let size = try withMaintenanceLock { () throws(StorageError) in try output.finish(aborted) }
-        return try swap(old, with: output.base, size: size, reclamation: .emptied)
+        return try swap(old, with: output.offsetRange, size: size, reclamation: .emptied)
     }
 }
 

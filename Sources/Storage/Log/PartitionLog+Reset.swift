@@ -68,6 +68,7 @@ extension PartitionLog {
 
     private func removeAllFiles() throws(StorageError) {
         try RecoveryCheckpoint.remove(in: directory, fileSystem: fileSystem)
+        try CompactionGaps.remove(in: directory, fileSystem: fileSystem)
         for entry in try fileSystem.storage.entries(directory).reversed() where SegmentFiles.parse(entry.name) != nil {
             try fileSystem.storage.remove(directory + "/" + entry.name)
         }

@@ -152,6 +152,8 @@ private final class LogHistory {
             unsynced: unsynced, handles: SegmentHandles(limit: 2))
         let opened = try loader.load(startOffset: Offset(writtenStart))
         opened.recordCompacted(below: cleaned)
+        let previous = PreviousLogState(fingerprint: nil, recoveryPoint: .zero, isCompacted: isCompacted, missing: nil)
+        if let missing = try opened.missing(since: previous) { recordViolation("offsets \(missing) look lost") }
         log = opened
         epoch += 1
         opened.beginEpoch(LeaderEpoch(epoch))

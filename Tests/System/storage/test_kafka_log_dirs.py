@@ -247,7 +247,8 @@ def test_appended_data_is_laid_out_on_disk_as_in_kafka(make_broker_on, tmp_path)
         "mixed-0/00000000000000000000.log", "mixed-0/00000000000000000000.timeindex", ".kafka_cleanshutdown",
         "recovery-point-offset-checkpoint", "replication-offset-checkpoint", "log-start-offset-checkpoint"}
     added = {name for name in after.keys() - before.keys() - {".lock"}
-             if not name.startswith("__cluster_metadata-0/") and "/recovery-checkpoint" not in name}
+             if not name.startswith("__cluster_metadata-0/") and "/recovery-checkpoint" not in name
+             and "/compaction-gaps" not in name}
     # `believed-time` is written because the directory was unused for so long that the broker distrusts the clock.
     assert added == {f"mixed-0/{end:020}.snapshot", "log-inventory", "believed-time"}
     for name in before.keys() - after.keys():

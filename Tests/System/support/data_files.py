@@ -39,6 +39,7 @@ KINDS = [(kind, re.compile(pattern)) for kind, pattern in [
     ("epochs", r"leader-epoch-checkpoint"),
     ("offsets", r"(recovery-point-offset|replication-offset|log-start-offset|cleaner-offset)-checkpoint"),
     ("recovery", r"recovery-checkpoint"),
+    ("gaps", r"compaction-gaps"),
     ("inventory", r"log-inventory"),
     ("partition", r"partition\.metadata"),
     ("properties", r"meta\.properties"),
@@ -353,6 +354,11 @@ def read_offsets(data):
     return found
 
 
+def read_compaction_gaps(data):
+    """Returns (start, exclusive end) of each gap."""
+    return [tuple(map(int, line.split(" "))) for line in _checkpoint_lines(data)]
+
+
 def read_inventory(data):
     """Returns a map from (topic, partition) to (broker epoch, start offset, end offset, digest)."""
     entries = [line.split(" ") for line in _checkpoint_lines(data)]
@@ -399,4 +405,4 @@ def read(name, data):
     return {"log": read_log, "txnindex": read_transaction_index, "snapshot": read_snapshot, "epochs": read_epochs,
             "offsets": read_offsets, "inventory": read_inventory, "partition": read_partition, "properties": read_properties,
             "committed": read_committed_offset, "recovery": read_recovery_checkpoint, "marker": bytes,
-            "json": json.loads, "uptime": read_boot_id, "unfinished": bytes}[kind](data)
+            "gaps": read_compaction_gaps, "json": json.loads, "uptime": read_boot_id, "unfinished": bytes}[kind](data)

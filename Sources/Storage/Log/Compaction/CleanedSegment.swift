@@ -44,6 +44,9 @@ struct CleanedSegment {
         file = try fileSystem.storage.open(path, mode: .replace)
     }
 
+    /// From the base offset to the end of the last batch.
+    var offsetRange: Range<Offset> { base..<tail.endOffset }
+
     /// Buffers `batch`. Throws if its offsets are out of order. Once the size limit is exceeded, sets `isOversized` and
     /// ignores this and all later batches.
     mutating func append(_ batch: RecordBatch) throws(StorageError) {

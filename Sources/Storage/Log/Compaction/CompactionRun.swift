@@ -358,7 +358,7 @@ extension CompactionRun.State {
         }
         let size = try log.withMaintenanceLock { () throws(StorageError) in try cleaned.finish(aborted) }
         totals.bytesAfter += size
-        step.removed += try log.swap(old, with: cleaned.base, size: size)
+        step.removed += try log.swap(old, with: cleaned.offsetRange, size: size)
         for index in groups[group] { segments[index] = nil }
     }
 }

@@ -260,7 +260,7 @@ package struct LogLoader {
         }
         var found = PartitionFileListing()
         var kinds: [Offset: Set<SegmentFileKind>] = [:]
-        for entry in entries where !entry.isDirectory {
+        for entry in entries where !entry.isDirectory && entry.name != CompactionGaps.fileName {
             if entry.name.hasSuffix(SegmentFiles.deletedSuffix) || entry.name.hasSuffix(CheckpointFile.temporarySuffix)
             {
                 try fileSystem.storage.remove(directory + "/" + entry.name)

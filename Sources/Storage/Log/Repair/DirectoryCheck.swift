@@ -98,7 +98,9 @@ package struct DirectoryCheck {
 
     /// Returns the offsets of a log that ends too early, has unexplained gaps between its segments, or differs from its
     /// fingerprint at the clean shutdown.
-    private func missingRecords(in report: LogReport, of partition: TopicPartition) -> MissingRecords? {
+    private func missingRecords(
+        in report: LogReport, of partition: TopicPartition
+    ) throws(StorageError) -> MissingRecords? {
         let recorded = fingerprints?[partition]
         if recorded != nil, recorded == report.fingerprint { return nil }
         func hasUnsyncedWrites() -> Bool {
@@ -115,11 +117,14 @@ package struct DirectoryCheck {
         let damaged = report.findings.compactMap(\.damage?.offsets)
         let lacksTail = report.end < formerEnd && damaged.allSatisfy { $0.lowerBound < report.end }
         var ranges = lacksTail ? [report.end..<formerEnd] : []
-        // Compaction leaves gaps, too. They are suspect only if something else shows that the files have changed.
+        // Without a record of compaction, its gaps are suspect only if something else shows that files have changed.
+        let compacted = try CompactionGaps.read(in: directory(of: partition), fileSystem: fileSystem)
         let isCompacted =
             checkpoints[DirectoryCheck.cleanedOffsets]?.keys.contains { $0.topic == partition.topic } ?? true
-        if !isCompacted || recorded != nil || lacksTail {
-            ranges += report.gaps.filter { !damaged.contains(where: $0.overlaps) }
+        if compacted != nil || !isCompacted || recorded != nil || lacksTail {
+            let gaps = report.gaps.map { $0.clamped(to: formerStart..<Offset(.max)) }
+                .filter { !damaged.contains(where: $0.overlaps) }
+            ranges += compacted?.unexplained(gaps) ?? gaps
         }
         guard let recorded else { return MissingRecords(ranges) }
         if let start = report.fingerprint?.start, formerStart < start { ranges.append(formerStart..<start) }
@@ -179,7 +184,7 @@ package struct DirectoryCheck {
                     text: "the directory contains the log of \(owner); restore the directory names"))
             return report
         }
-        report.missing = missingRecords(in: report, of: partition)
+        report.missing = try missingRecords(in: report, of: partition)
         if let missing = report.missing { report.findings.append(finding(for: missing, of: partition)) }
         guard report.segments > 0, !report.findings.contains(where: { $0.kind == .damagedEnd }) else { return report }
         for (index, name) in LogDirectory.checkpointNames.enumerated() {

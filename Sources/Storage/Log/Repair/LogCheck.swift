@@ -68,6 +68,10 @@ package struct LogCheck {
             try checkMetadataSnapshot(directory + "/" + entry.name)
         }
         if !isBrokerRunning, only == nil { try checkSwap() }
+        // An interrupted swap may have removed the old segments already. Startup puts the new one in their place.
+        for swap in entries.compactMap({ SegmentFiles.parse($0.name, suffix: SegmentFiles.swapSuffix) }) {
+            report.gaps.removeAll { $0.upperBound > swap.base }
+        }
         computeCountsAfterDamage()
         if only == nil { report.fingerprint = LogFingerprint(segments, end: report.end, lastChecksum: lastChecksum) }
         return report

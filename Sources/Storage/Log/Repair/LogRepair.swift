@@ -172,6 +172,8 @@ package struct LogRepair {
             position = damage.bytes.upperBound
         }
         _ = try copy(file, range: position..<size, base: base, cleaned: &cleaned)
+        // The new segment may end earlier, which must not count as another loss after every crash.
+        try CompactionGaps.remove(in: directory, fileSystem: fileSystem)
         _ = try cleaned.finish(aborted)
         try SegmentSwap.rename(
             base, in: directory, from: SegmentFiles.cleanedSuffix, to: SegmentFiles.swapSuffix, fileSystem: fileSystem)
