@@ -18,7 +18,7 @@ package struct CoordinatorTopic: Sendable {
     ) { node, _ in
         [
             ("cleanup.policy", "compact"), ("compression.type", "producer"),
-            ("segment.bytes", String(node[BrokerKeys.offsetsTopicSegmentBytes])),
+            ("segment.bytes", segmentBytes(node, setting: BrokerKeys.offsetsTopicSegmentBytes)),
         ]
     }
 
@@ -30,7 +30,7 @@ package struct CoordinatorTopic: Sendable {
             ("cleanup.policy", "compact"), ("compression.type", "uncompressed"),
             ("unclean.leader.election.enable", "false"),
             ("min.insync.replicas", minInSync(node, setting: BrokerKeys.transactionStateLogMinIsr, replicas: replicas)),
-            ("segment.bytes", String(node[BrokerKeys.transactionStateLogSegmentBytes])),
+            ("segment.bytes", segmentBytes(node, setting: BrokerKeys.transactionStateLogSegmentBytes)),
         ]
     }
 
@@ -53,7 +53,7 @@ package struct CoordinatorTopic: Sendable {
                 "min.insync.replicas",
                 minInSync(node, setting: BrokerKeys.shareCoordinatorStateTopicMinIsr, replicas: replicas)
             ),
-            ("segment.bytes", String(node[BrokerKeys.shareCoordinatorStateTopicSegmentBytes])),
+            ("segment.bytes", segmentBytes(node, setting: BrokerKeys.shareCoordinatorStateTopicSegmentBytes)),
         ]
     }
 
@@ -87,6 +87,12 @@ package struct CoordinatorTopic: Sendable {
     /// three brokers, so it is capped; otherwise a topic with fewer replicas would reject every write.
     private static func minInSync(_ node: NodeConfiguration, setting: Setting<Int>, replicas: Int) -> String {
         String(node.origin(of: setting.name) == .defaultValue ? min(node[setting], replicas) : node[setting])
+    }
+
+    /// Returns `segment.bytes`. The broker settings accept smaller sizes than a topic does, and without its topic the
+    /// coordinator would never become available.
+    private static func segmentBytes(_ node: NodeConfiguration, setting: Setting<Int>) -> String {
+        String(max(node[setting], TopicKeys.minSegmentBytes))
     }
 
     /// Returns the partition for `key` exactly as Kafka does: the absolute value of Java's `String.hashCode()`, modulo

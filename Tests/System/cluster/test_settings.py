@@ -6,7 +6,8 @@ import socket
 import subprocess
 
 import pytest
-from command_line import run_martlet
+from command_line import martlet, run_martlet
+from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 from harness import BINARY, free_port, until
 
@@ -116,6 +117,14 @@ def test_plugin_settings_are_stored_and_misspelled_settings_are_rejected(make_br
     # An unknown setting is treated as sensitive because it could be a password.
     assert entries["my.own.setting"].value is None and entries["my.own.setting"].is_sensitive
     assert "unclean.leader.election.interval.ms" not in entries
+
+
+def test_coordinators_work_with_a_segment_size_below_the_minimum_of_topics(make_broker):
+    broker = make_broker("offsets.topic.segment.bytes=1000", "transaction.state.log.segment.bytes=1000",
+                         "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")
+    Producer({"bootstrap.servers": broker.address, "transactional.id": "p"}).init_transactions(60)
+    martlet(broker, "topic", "create", "t")
+    martlet(broker, "group", "reset", "g", "t", "--to-earliest", "--execute")
 
 
 def start_cluster(directory, ports):

@@ -12,7 +12,7 @@ extension BrokerKeys {
         summary: "The min.insync.replicas setting of the __share_group_state topic.")
     package static let shareCoordinatorStateTopicSegmentBytes = Setting<Int>(
         "share.coordinator.state.topic.segment.bytes", default: "104857600", range: .atLeast(1),
-        summary: "The segment size of the __share_group_state topic.")
+        summary: "The segment size of the __share_group_state topic. Values below 1 MiB count as 1 MiB.")
     package static let shareCoordinatorStateTopicPruneIntervalMs = Setting<Int>(
         "share.coordinator.state.topic.prune.interval.ms", default: "300000", range: .atLeast(1),
         summary: "How often obsolete records are pruned from the __share_group_state topic.")
@@ -55,7 +55,7 @@ extension BrokerKeys {
         summary: "The min.insync.replicas setting of the __transaction_state topic.")
     package static let transactionStateLogSegmentBytes = Setting<Int>(
         "transaction.state.log.segment.bytes", default: "104857600", range: .atLeast(1),
-        summary: "The segment size of the __transaction_state topic.")
+        summary: "The segment size of the __transaction_state topic. Values below 1 MiB count as 1 MiB.")
     static let transactionStateLogLoadBufferSize = Setting<Int>(
         "transaction.state.log.load.buffer.size", default: "5242880", range: .atLeast(1), support: .notApplicable,
         summary: "The buffer size for loading the __transaction_state topic.")

@@ -9,7 +9,7 @@ extension BrokerKeys {
         summary: "The replication factor of the __consumer_offsets topic.")
     package static let offsetsTopicSegmentBytes = Setting<Int>(
         "offsets.topic.segment.bytes", default: "104857600", range: .atLeast(1),
-        summary: "The segment size of the __consumer_offsets topic.")
+        summary: "The segment size of the __consumer_offsets topic. Values below 1 MiB count as 1 MiB.")
     package static let offsetsTopicCompressionCodec = Setting<Int>(
         "offsets.topic.compression.codec", default: "0",
         summary: "The compression codec of the __consumer_offsets topic.")

@@ -171,8 +171,9 @@ package enum TopicKeys {
     package static let retentionMs = Setting<Int>(
         "retention.ms", kind: .long, default: "604800000", range: .atLeast(-1), mode: .clusterWide,
         summary: "How long records are retained; -1 means no limit.")
+    package static let minSegmentBytes = 1_048_576
     package static let segmentBytes = Setting<Int>(
-        "segment.bytes", default: "1073741824", range: .atLeast(1_048_576), mode: .clusterWide,
+        "segment.bytes", default: "1073741824", range: .atLeast(Double(minSegmentBytes)), mode: .clusterWide,
         summary: "The maximum size of a log segment.")
     package static let segmentIndexBytes = Setting<Int>(
         "segment.index.bytes", default: "10485760", range: .atLeast(4), mode: .clusterWide,
