@@ -60,6 +60,7 @@ extension MissingRecordRecovery {
             try clearMissingRecords(replica, missing: missing)
             return true
         }
+        try log.recordLocalStart()
         let localRanges = missing.ranges.map { range in
             let isRefetched = missing.state == .refilling
             let start = isRefetched ? log.endOffset : log.view.hasRemoteRecords ? log.localStartOffset : .zero

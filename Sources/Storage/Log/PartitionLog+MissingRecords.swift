@@ -10,31 +10,6 @@ import Environment
 import Records
 import Synchronization
 
-/// The state of a log as recorded by the node's previous run.
-package struct PreviousLogState: Sendable {
-    /// The log's fingerprint at the clean shutdown; nil after a crash.
-    package var fingerprint: LogFingerprint?
-    /// The log was synced below this offset.
-    package var recoveryPoint: Offset
-    /// The log was compacted, which leaves gaps between segments.
-    package var isCompacted: Bool
-    /// Records that were missing already.
-    package var missing: MissingRecords?
-    /// The log start offset, which is checkpointed before segments are deleted; nil if unknown.
-    package var startOffset: Offset?
-
-    package init(
-        fingerprint: LogFingerprint?, recoveryPoint: Offset, isCompacted: Bool, missing: MissingRecords?,
-        startOffset: Offset? = nil
-    ) {
-        self.startOffset = startOffset
-        self.fingerprint = fingerprint
-        self.recoveryPoint = recoveryPoint
-        self.isCompacted = isCompacted
-        self.missing = missing
-    }
-}
-
 extension PartitionLog {
     /// Returns the offsets lost since `previous` was recorded. Without a new loss, returns what remains of the earlier
     /// one, or nil. Blocks on disk I/O.
@@ -44,21 +19,11 @@ extension PartitionLog {
         }
         let isExplained = previous.missing?.state == .accepted || previous.missing?.state == .repaired
         let explained = isExplained ? previous.missing?.ranges ?? [] : []
-        let end = endOffset
-        let previousEnd = max(previous.fingerprint?.end ?? .zero, previous.recoveryPoint)
-        // A follower that skips to its leader's log start offset checkpoints that only afterward.
-        let hasSkipped = startOffset == end && end > previousEnd
-        var ranges: [Range<Offset>] = []
-        if let start = previous.startOffset, start < startOffset, !hasSkipped { ranges.append(start..<startOffset) }
-        if end < previousEnd { ranges.append(end..<previousEnd) }
-        // Without a record of compaction, its gaps are suspect only if something else shows that files have changed.
-        let compacted = try CompactionGaps.read(in: directory, fileSystem: fileSystem)
-        if compacted != nil || !previous.isCompacted || previous.fingerprint != nil || !ranges.isEmpty {
-            let all = try gaps()
-            let lost = compacted?.unexplained(all) ?? all
-            // The result replaces the earlier report, so it repeats the known gaps along with a new one.
-            if !RangeSet(lost).subtracting(RangeSet(explained)).isEmpty { ranges += lost }
-        }
+        let lost = try previous.lostOffsets(
+            in: directory, fileSystem: fileSystem, stored: localStartOffset..<endOffset, gaps: gaps)
+        // The result replaces the earlier report, so it repeats the known gaps along with a new one.
+        let hasNewGap = !RangeSet(lost.gaps).subtracting(RangeSet(explained)).isEmpty
+        var ranges = hasNewGap ? lost.ends + lost.gaps : lost.ends
         // The fingerprint changed although no offsets are missing, so any record may differ.
         if ranges.isEmpty, let fingerprint = previous.fingerprint { ranges = [fingerprint.start..<fingerprint.end] }
         guard let first = ranges.map(\.lowerBound).min() else { return stillMissing(previous.missing) }

@@ -71,8 +71,9 @@ def test_an_accepted_loss_does_not_hide_that_of_the_next_segment(crashed):
     assert "4-4, 6-6" in health
 
 
-def test_an_interrupted_swap_is_no_loss(crashed):
-    segment = logs(crashed.directory / "t-0")[2]
+@pytest.mark.parametrize("index", [0, 2])
+def test_an_interrupted_swap_is_no_loss(crashed, index):
+    segment = logs(crashed.directory / "t-0")[index]
     segment.rename(f"{segment}.swap")
     run_martlet("log", "verify", crashed.directory)
     crashed.start()

@@ -179,6 +179,7 @@ def test_lost_segment_before_an_empty_one_is_reported_after_a_crash(make_broker)
     broker.kill()
     lose_segment(broker.directory / "t-0", 0)
     (broker.directory / f"t-0/{10:020}.log").touch()
+    assert "offsets 0-9 are missing" in run_martlet("log", "verify", broker.directory, code=1).stdout
     broker.start()
     assert "records are missing partition=t-0 offsets=0-9" in broker.log.read_text()
 

@@ -23,9 +23,11 @@ from bucket_fixtures import (  # noqa: F401
     store,
     value,
 )
-from command_line import martlet
+from command_line import martlet, run_martlet
 from harness import free_port, until
+from missing_records_fixtures import logs, lose_segment
 from quorum_fixtures import cluster, make_node  # noqa: F401
+from replication_fixtures import in_sync
 
 # ruff: noqa: F811
 
@@ -196,3 +198,40 @@ def test_log_resumes_after_objects_whose_metadata_is_temporarily_unreadable(make
     store.fault = lambda *_: None
     send(one, "t", range(400, 450))
     assert read(one, "t") == list(range(450))
+
+
+def test_first_local_segment_that_is_lost_in_a_crash_is_restored_from_the_other_replica(make_node, store):
+    one, two, three = start_three_nodes(make_node, store)
+    create(three, "t", "--replica-assignment", "1:2")
+    send(one, "t", range(400))
+    wait_until_offloaded(one, "t")
+    store.fault = lambda method, _: (503, "SlowDown") if method == "PUT" else None
+    send(one, "t", range(400, 1000))
+    until(lambda: (path := one.directory / "replication-offset-checkpoint").exists() and "t 0 1000" in path.read_text())
+    one.kill()
+    in_sync([three], "t", 1)
+    assert "missing" not in run_martlet("log", "verify", one.directory, check=False).stdout
+    lost = f"400-{int(logs(one.directory / 't-0')[1].stem) - 1}"
+    lose_segment(one.directory / "t-0", 0)
+    verified = run_martlet("log", "verify", one.directory, check=False).stdout
+    one.start()
+    in_sync([three], "t", 2)
+    two.kill()
+    in_sync([three], "t", 1)
+    assert read(one, "t") == list(range(1000))
+    assert f"offsets {lost} are missing" in verified
+
+
+def test_lost_local_copy_of_an_uploaded_segment_is_reported_once(node, store):
+    fill(node)
+    martlet(node, "topic", "unset", "t", "local.retention.ms")
+    send(node, "t", range(400, 1000))
+    until(lambda: offset(node, "t", -5) == 999)
+    node.kill()
+    lose_segment(node.directory / "t-0", 0)
+    node.start()
+    assert read(node, "t") == list(range(1000))
+    assert "records are missing partition=t-0 offsets=400-" in node.log.read_text()
+    restart(node, "kill")
+    assert read(node, "t") == list(range(1000))
+    assert "records are missing" not in node.log.read_text()

@@ -201,6 +201,15 @@ extension PartitionLog {
         }
     }
 
+    /// Records the present first segment of a tiered log, so that the loss of an earlier one is not detected again.
+    package func recordLocalStart() throws(StorageError) {
+        try withMaintenanceLock { () throws(StorageError) in
+            let view = view
+            guard view.hasRemoteRecords else { return }
+            try TieringMarkerFiles.write(localStart: view.segments[0].base, in: directory, fileSystem: fileSystem)
+        }
+    }
+
     /// Advances the log start offset to the first local segment after tiered storage was disabled. The remote records
     /// become unreadable; this call does not delete their objects.
     package func abandonRemoteRecords() throws(StorageError) {

@@ -96,13 +96,8 @@ package struct DirectoryCheck {
         }
     }
 
-    /// Returns the offsets of a log that ends too early, has unexplained gaps between its segments, or differs from its
-    /// fingerprint at the clean shutdown.
-    private func missingRecords(
-        in report: LogReport, of partition: TopicPartition
-    ) throws(StorageError) -> MissingRecords? {
-        let recorded = fingerprints?[partition]
-        if recorded != nil, recorded == report.fingerprint { return nil }
+    /// Returns the state of a log as the node's last run recorded it.
+    private func previousState(of partition: TopicPartition, logEnd: Offset) -> PreviousLogState {
         func hasUnsyncedWrites() -> Bool {
             let lock = try? CheckpointFile.content(path + "/" + LogDirectory.lockName, fileSystem: fileSystem)
             return PageCacheId(of: path, fileSystem: fileSystem)?.matches(lock?.string ?? "") == true
@@ -110,25 +105,35 @@ package struct DirectoryCheck {
         // The same rule as in `LogDirectory.Checkpoints.previousEnd`.
         let synced = checkpoints[DirectoryCheck.recoveryPoints]?[partition] ?? .zero
         let committed = checkpoints[DirectoryCheck.highWatermarks]?[partition] ?? .zero
-        let lacksCommitted = committed > max(synced, report.end) && (lacksRecoveryPoints || hasUnsyncedWrites())
-        let formerEnd = recorded?.end ?? (lacksCommitted ? committed : synced)
-        let formerStart = max(recorded?.start ?? .zero, checkpoints[DirectoryCheck.startOffsets]?[partition] ?? .zero)
-        guard report.segments > 0 else { return MissingRecords([min(formerStart, formerEnd)..<formerEnd]) }
-        let damaged = report.findings.compactMap(\.damage?.offsets)
-        let lacksTail = report.end < formerEnd && damaged.allSatisfy { $0.lowerBound < report.end }
-        var ranges = lacksTail ? [report.end..<formerEnd] : []
-        // Without a record of compaction, its gaps are suspect only if something else shows that files have changed.
-        let compacted = try CompactionGaps.read(in: directory(of: partition), fileSystem: fileSystem)
+        let lacksCommitted = committed > max(synced, logEnd) && (lacksRecoveryPoints || hasUnsyncedWrites())
+        let fingerprint = fingerprints?[partition]
         let isCompacted =
             checkpoints[DirectoryCheck.cleanedOffsets]?.keys.contains { $0.topic == partition.topic } ?? true
-        if compacted != nil || !isCompacted || recorded != nil || lacksTail {
-            let gaps = report.gaps.map { $0.clamped(to: formerStart..<Offset(.max)) }
+        return PreviousLogState(
+            fingerprint: fingerprint, recoveryPoint: fingerprint?.end ?? (lacksCommitted ? committed : synced),
+            isCompacted: isCompacted, missing: nil, startOffset: checkpoints[DirectoryCheck.startOffsets]?[partition])
+    }
+
+    /// Returns the offsets of a log that starts too late, ends too early, has unexplained gaps between its segments, or
+    /// differs from its fingerprint at the clean shutdown.
+    private func missingRecords(
+        in report: LogReport, of partition: TopicPartition
+    ) throws(StorageError) -> MissingRecords? {
+        let previous = previousState(of: partition, logEnd: report.end)
+        if previous.fingerprint != nil, previous.fingerprint == report.fingerprint { return nil }
+        let formerStart = max(previous.fingerprint?.start ?? .zero, previous.startOffset ?? .zero)
+        guard report.segments > 0 else { return MissingRecords([min(formerStart, previous.end)..<previous.end]) }
+        // Damaged records are not missing, even those after the last good batch.
+        let damaged = report.findings.compactMap(\.damage?.offsets)
+        let end = damaged.contains { $0.lowerBound >= report.end } ? max(report.end, previous.end) : report.end
+        let lost = try previous.lostOffsets(
+            in: directory(of: partition), fileSystem: fileSystem, stored: min(report.start, end)..<end
+        ) {
+            report.gaps.map { $0.clamped(to: formerStart..<Offset(.max)) }
                 .filter { !damaged.contains(where: $0.overlaps) }
-            ranges += compacted?.unexplained(gaps) ?? gaps
         }
-        guard let recorded else { return MissingRecords(ranges) }
-        if let start = report.fingerprint?.start, formerStart < start { ranges.append(formerStart..<start) }
-        guard ranges.isEmpty, damaged.isEmpty else { return MissingRecords(ranges) }
+        let missing = MissingRecords(lost.ends + lost.gaps)
+        guard missing == nil, damaged.isEmpty, let recorded = previous.fingerprint else { return missing }
         // Unless an unfinished repair has changed the fingerprint, any record may differ.
         let earlier = try? MissingRecords(reading: directory(of: partition), fileSystem: fileSystem)
         return earlier?.state == .repaired ? nil : MissingRecords([recorded.start..<recorded.end])

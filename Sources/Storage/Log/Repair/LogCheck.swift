@@ -50,6 +50,7 @@ package struct LogCheck {
         let entries = try fileSystem.storage.entries(directory)
         let files = entries.filter { !$0.isDirectory }.compactMap { SegmentFiles.parse($0.name) }
         let bases = files.filter { $0.kind == .log }.map(\.base).sorted()
+        report.start = bases.first ?? .zero
         readEpochs(segments: bases)
         for (index, base) in bases.enumerated() where only == nil || only == base {
             let next = index + 1 < bases.count ? bases[index + 1] : nil
@@ -70,6 +71,7 @@ package struct LogCheck {
         if !isBrokerRunning, only == nil { try checkSwap() }
         // An interrupted swap may have removed the old segments already. Startup puts the new one in their place.
         for swap in entries.compactMap({ SegmentFiles.parse($0.name, suffix: SegmentFiles.swapSuffix) }) {
+            report.start = min(report.start, swap.base)
             report.gaps.removeAll { $0.upperBound > swap.base }
         }
         computeCountsAfterDamage()

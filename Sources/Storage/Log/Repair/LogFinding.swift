@@ -63,6 +63,8 @@ package struct LogReport: Sendable {
     package var batches = 0
     package var records = 0
     package var bytes = 0
+    /// The base offset of the first segment.
+    var start = Offset.zero
     /// The offset after the last good batch.
     package var end = Offset.zero
     /// The leader epoch checkpoint is trusted below this offset. Above it, the file may be stale, so the batches take
