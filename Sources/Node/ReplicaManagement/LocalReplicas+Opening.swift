@@ -213,8 +213,7 @@ extension LocalReplicas {
         loader.producerLimit = ProducerReplayLimit(producerMemory)
         defer { loader.producerLimit?.finish() }
         let log = try loader.load(
-            startOffset: checkpoints.startOffsets[id] ?? .zero, highWatermark: highWatermark,
-            mayBeInBucket: mayBeInBucket)
+            startOffset: checkpoints.startOffsets[id], highWatermark: highWatermark, mayBeInBucket: mayBeInBucket)
         producerMemory.register(log)
         try restoreCleanedOffset(checkpoints.cleanedOffsets[id], of: log, in: directory)
         logRecovery(loader.recovery, of: log)

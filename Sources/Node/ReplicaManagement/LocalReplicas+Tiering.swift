@@ -138,8 +138,10 @@ extension LocalReplicas {
         guard configuration.tiering == nil, replica.log.view.hasRemoteRecords else { return }
         _ = logFailure("cannot drop tiered records from the log after tiered storage was disabled", id: replica.id) {
             () throws(StorageError) in
+            // Checkpoint first. Otherwise, after a crash, the tiered records would look like lost segments.
+            replica.advanceStart(to: replica.log.localStartOffset)
+            try writeCheckpoints(ofLog: replica.id)
             try replica.log.abandonRemoteRecords()
         }
-        scheduleCheckpoint(for: replica.id)
     }
 }

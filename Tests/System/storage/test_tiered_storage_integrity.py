@@ -235,3 +235,32 @@ def test_lost_local_copy_of_an_uploaded_segment_is_reported_once(node, store):
     restart(node, "kill")
     assert read(node, "t") == list(range(1000))
     assert "records are missing" not in node.log.read_text()
+
+
+def test_lost_first_segment_of_a_log_that_was_never_offloaded_is_read_from_the_bucket(node, store):
+    create(node, "t")
+    martlet(node, "topic", "unset", "t", "local.retention.ms")
+    send(node, "t", range(1000))
+    until(lambda: offset(node, "t", -5) == 999)
+    until(lambda: (path := node.directory / "log-start-offset-checkpoint").exists() and "\nt 0 0" in path.read_text())
+    node.kill()
+    lose_segment(node.directory / "t-0", 0)
+    node.start()
+    assert read(node, "t") == list(range(1000))
+
+
+def test_lost_local_start_offset_file_deletes_no_objects(node, store):
+    fill(node)
+    node.stop()
+    (node.directory / "t-0/local-start-offset").unlink()
+    node.start()
+    assert read(node, "t") == list(range(400))
+
+
+def test_crash_right_after_tiering_is_disabled_is_no_loss(node, store):
+    fill(node)
+    martlet(node, "topic", "set", "t", "remote.storage.enable=false", "remote.log.delete.on.disable=true", "-y")
+    until(lambda: not (node.directory / "t-0/local-start-offset").exists())
+    assert "\nt 0 400" in (node.directory / "log-start-offset-checkpoint").read_text()
+    restart(node, "kill")
+    assert offset(node, "t", -2) == 400 and "records are missing" not in node.log.read_text()

@@ -90,19 +90,25 @@ package struct LogLoader {
         self.unsynced = unsynced
     }
 
-    /// Loads the log. An empty partition directory becomes an empty log starting at `startOffset`. `highWatermark` is
-    /// the checkpointed value, or nil if unknown. `mayBeInBucket` means that tiered storage may hold records of this
-    /// log even if the directory is empty.
+    /// Loads the log. An empty partition directory becomes an empty log starting at `startOffset`. That and
+    /// `highWatermark` are the checkpointed values, or nil if unknown. `mayBeInBucket` means that tiered storage may
+    /// hold records of this log even if the directory is empty.
     package mutating func load(
-        startOffset: Offset = .zero, highWatermark: Offset? = nil, mayBeInBucket: Bool = false
+        startOffset: Offset? = nil, highWatermark: Offset? = nil, mayBeInBucket: Bool = false
     ) throws(StorageError) -> PartitionLog {
         var files = try cleanUpAndListFiles()
-        if files.hasRemoteRecords { try removeLocalCopies(&files) }
+        if files.hasRemoteRecords {
+            try removeLocalCopies(&files)
+        } else if mayBeInBucket, !files.needsBucketCheck, let startOffset, startOffset < files.logs.first ?? .zero {
+            // The first segments are lost. If the log started after them, their objects would be deleted too.
+            try TieringMarkerFiles.write(localStart: startOffset, in: directory, fileSystem: fileSystem)
+            files.hasRemoteRecords = true
+        }
         if mayBeInBucket, files.logs.isEmpty {
             try TieringMarkerFiles.requireBucketCheck(directory, fileSystem: fileSystem)
             files.needsBucketCheck = true
         }
-        let log = try load(files, checkpointedStart: startOffset, highWatermark: highWatermark)
+        let log = try load(files, checkpointedStart: startOffset ?? .zero, highWatermark: highWatermark)
         log.readers.withLock { $0.published.hasRemoteRecords = files.hasRemoteRecords }
         log.isBucketCheckPending.store(files.needsBucketCheck && log.startOffset == log.endOffset, ordering: .relaxed)
         return log
