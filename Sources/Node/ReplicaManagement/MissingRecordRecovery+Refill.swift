@@ -11,8 +11,10 @@ extension MissingRecordRecovery {
     /// Truncates or empties the log so that the missing records are refetched. Returns false if the log is busy.
     func startRefilling(_ replica: Partition, missing: MissingRecords) throws(StorageError) -> Bool {
         let log = replica.log
-        // A compacted log starts over. The leader may have expired the tombstones of the records that it would keep.
-        let startsOver = log.configuration.isCompacted || missing.start < log.localStartOffset
+        // The truncation also discards committed records after the gap, which are missing until they are refetched.
+        let formerEnd = max(missing.end, replica.highWatermark)
+        let mayReviveKeys = try log.mayHaveLostExpiredTombstones(from: missing.start, now: local.maintenance.time())
+        let startsOver = mayReviveKeys || missing.start < log.localStartOffset
         if startsOver || missing.start < log.endOffset {
             // A copy of this log has the same gap.
             local.futures.dropFuture(of: replica.id)
@@ -26,7 +28,7 @@ extension MissingRecordRecovery {
             guard isTruncated else { return false }
             try local.writeCheckpoints(ofLog: replica.id)
         }
-        guard let remaining = MissingRecords([log.endOffset..<max(missing.end, log.endOffset + 1)], state: .refilling)
+        guard let remaining = MissingRecords([log.endOffset..<max(formerEnd, log.endOffset + 1)], state: .refilling)
         else {
             preconditionFailure("the range has at least one offset")
         }

@@ -39,6 +39,21 @@ extension PartitionLog {
         return endOffset < previous.end ? MissingRecords([endOffset..<previous.end], state: .refilling) : nil
     }
 
+    /// Whether other replicas may already have expired tombstones at or after `offset`. If so, refetching only that part
+    /// of a compacted log would keep the values that the tombstones deleted. Blocks on disk I/O.
+    package func mayHaveLostExpiredTombstones(from offset: Offset, now: Timestamp) throws(StorageError) -> Bool {
+        // The record of gaps outlives a change of the cleanup policy.
+        let hasGapRecord = try CompactionGaps.read(in: directory, fileSystem: fileSystem) != nil
+        guard configuration.isCompacted || hasGapRecord, !view.hasRemoteRecords else { return false }
+        // All those tombstones were appended after any earlier record. Half of their retention is left for the refetch.
+        let recent = Timestamp(milliseconds: now.milliseconds - configuration.deleteRetentionMilliseconds / 2)
+        do throws(StorageError) {
+            return try firstOffset(atOrAfter: max(recent, Timestamp(milliseconds: 0)), limit: offset) == nil
+        } catch .corrupt {
+            return true
+        }
+    }
+
     /// Offsets between two segments that no batch covers.
     package func gaps() throws(StorageError) -> [Range<Offset>] {
         let view = view

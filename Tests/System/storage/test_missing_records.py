@@ -276,7 +276,8 @@ def test_a_refilled_replica_compacts_its_log_from_the_start(make_node, lost):  #
     until(lambda: has_old_value() is False, 30)
 
 
-def test_a_refilled_replica_drops_a_value_whose_tombstone_has_expired(make_node):  # noqa: F811
+@pytest.mark.parametrize("later_policy", ["compact", "delete"])
+def test_a_refilled_replica_drops_a_value_whose_tombstone_has_expired(make_node, later_policy):  # noqa: F811
     port = free_port()
     leader = make_node(port, controller_quorum_voters=f"1@127.0.0.1:{port}", log_cleaner_backoff_ms=10)
     follower = make_node(controller_quorum_voters=f"1@127.0.0.1:{port}", log_cleaner_enable="false")
@@ -302,6 +303,50 @@ def test_a_refilled_replica_drops_a_value_whose_tombstone_has_expired(make_node)
     stop(follower)
     lose_segment(follower.directory / "t-0", -1)
     until(has_tombstone_expired)
+    martlet(leader, "topic", "set", "t", f"cleanup.policy={later_policy}", "-y")
     follower.start()
     in_sync([leader, follower], "t", 2)
     assert not any(b"deleted-key" in log.read_bytes() for log in logs(follower.directory / "t-0"))
+
+
+def replicate_small_segments(make_node):  # noqa: F811
+    """Returns the leader and the follower of a filled topic. A third node is the controller."""
+    port = free_port()
+    started = [make_node(*ports, controller_quorum_voters=f"3@127.0.0.1:{port}") for ports in ([], [], [port])]
+    for node in started:
+        node.start()
+    leader, follower, _ = started
+    until(lambda: len(live(leader.address)) == 3)
+    martlet(leader, "topic", "create", "t", "--replica-assignment", "1:2", "-c", "internal.segment.bytes=200000",
+            "-c", "min.insync.replicas=1")
+    fill(leader.address, "t")
+    until(lambda: (path := follower.directory / "replication-offset-checkpoint").exists() and f"t 0 {COUNT}" in path.read_text())
+    return leader, follower
+
+
+def test_offsets_that_a_refill_discarded_are_not_reused_if_the_leader_is_lost(make_node):  # noqa: F811
+    leader, follower = replicate_small_segments(make_node)
+    stop(follower)
+    lose_segment(follower.directory / "t-0", 1)
+    martlet(leader, "topic", "set", "t", "leader.replication.throttled.replicas=*", "-y")
+    martlet(leader, "cluster", "set", "leader.replication.throttled.rate=1000", "--brokers", "1", "-y")
+    follower.start()
+    until(lambda: "fetching them from the leader" in follower.log.read_text())
+    leader.kill()
+    shutil.rmtree(leader.directory)
+    leader.start()
+    until(lambda: "the partition continues without them" in follower.log.read_text())
+    fill(follower.address, "t", count=1)
+    assert read(follower.address, "t")[-1] == (COUNT, 0)
+
+
+def test_a_compacted_replica_that_lost_recent_records_keeps_the_earlier_ones(make_node):  # noqa: F811
+    leader, follower = replicate_small_segments(make_node)
+    martlet(leader, "topic", "set", "t", "cleanup.policy=compact", "min.compaction.lag.ms=3600000")
+    stop(follower)
+    last = logs(follower.directory / "t-0")[-1]
+    lose_segment(last.parent, -1)
+    follower.start()
+    until(lambda: "fetching them from the leader" in follower.log.read_text())
+    assert f"partition=t-0 from={int(last.stem)}" in follower.log.read_text()
+    in_sync([leader, follower], "t", 2)
