@@ -55,8 +55,7 @@ extension LocalReplicas {
         _ partition: PartitionImage, previous: PartitionImage?, replica: Partition, configuration: TopicConfiguration
     ) {
         precondition(partition.replicas.contains(localId), "the replica must be assigned to this node")
-        replica.log.configuration = LogConfiguration(
-            configuration, of: replica.id, topicId: replica.topicId, on: replica.directory)
+        configureLog(of: replica, with: configuration)
         let window = configuration.dedupWindowMilliseconds
         replica.setDeduplicationRules(
             window > 0
@@ -106,6 +105,19 @@ extension LocalReplicas {
             replica.becomeFollower(partition.leader, epoch: partition.leaderEpoch, on: loop)
         } else {
             replica.resign()
+        }
+    }
+
+    private func configureLog(of replica: Partition, with configuration: TopicConfiguration) {
+        let log = replica.log
+        let wasCompacted = log.configuration.isCompacted
+        log.configuration = LogConfiguration(
+            configuration, of: replica.id, topicId: replica.topicId, on: replica.directory)
+        guard log.configuration.isCompacted, !wasCompacted else { return }
+        // From now on, a lost segment would otherwise look like compaction. An idle log has no sync that would do this.
+        work(in: replica.directory).maintenance.run { [weak self] in
+            _ = self?.maintainLog(
+                "cannot record the gaps of a compacted log", id: replica.id, body: log.beginRecordingCompactionGaps)
         }
     }
 }

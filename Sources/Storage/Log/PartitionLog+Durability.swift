@@ -64,7 +64,7 @@ extension PartitionLog {
             let view = view
             let hasWrittenEpochs = try writeEpochs(fileSystem)
             let isDirectorySynced = hasWrittenEpochs || !needsDirectorySync(view)
-            if needsDirectorySync(view) { try beginRecordingCompactionGaps() }
+            if needsDirectorySync(view) { try recordPresentCompactionGaps() }
             let hasSnapshots = try writeSnapshots(fileSystem)
             return SyncTarget(
                 view: view, end: includesActive ? view.end : view.active.base, bytes: bytes,

@@ -42,10 +42,12 @@ extension PartitionLog {
                     guard error.isOutOfResources else { throw error }
                 }
                 if checkpointedIndexes == nil { try RecoveryCheckpoint.remove(in: directory, fileSystem: fileSystem) }
+                try forgetCompactionGaps(ifAnyAbove: point.end)
                 try removeFiles(after: point, file: active)
                 if let checkpointedIndexes { recreate(checkpointedIndexes) }
                 adoptState(try reload(from: min(startOffset, point.end)))
             }
+            try recordPresentCompactionGaps()
         }
         return endOffset
     }

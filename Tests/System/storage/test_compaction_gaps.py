@@ -7,7 +7,7 @@ from command_line import martlet, run_martlet
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from harness import free_port, until
-from missing_records_fixtures import logs, lose_segment, read
+from missing_records_fixtures import fill, logs, lose_segment, read
 from quorum_fixtures import cluster, live, make_node  # noqa: F401
 from replication_fixtures import addresses, in_sync
 
@@ -78,6 +78,36 @@ def test_an_interrupted_swap_is_no_loss(crashed, index):
     run_martlet("log", "verify", crashed.directory)
     crashed.start()
     assert offsets(crashed.address) == KEPT and reported(crashed) == []
+
+
+@pytest.mark.parametrize("suffix", [".log", ".index"])
+def test_an_interrupted_swap_does_not_hide_a_later_loss(crashed, suffix):
+    file = logs(crashed.directory / "t-0")[1].with_suffix(suffix)
+    lose_segment(file.parent, 3)
+    file.rename(f"{file}.swap")
+    assert "offsets 6-6 are missing" in run_martlet("log", "verify", crashed.directory, code=1).stdout
+
+
+def test_a_truncating_repair_forgets_the_gaps_whose_offsets_are_reused(crashed):
+    with logs(crashed.directory / "t-0")[1].open("r+b") as segment:
+        segment.seek(500)
+        segment.write(b"rot")
+    run_martlet("log", "repair", crashed.directory, "--truncate", "--execute")
+    crashed.start()
+    assert data_files.read_compaction_gaps((crashed.directory / "t-0/compaction-gaps.deleted").read_bytes()) == [(1, 2)]
+
+
+def test_a_lost_segment_is_reported_if_an_idle_topic_has_become_compacted(make_broker):
+    broker = make_broker()
+    martlet(broker, "topic", "create", "t", "-p", "1", "-c", "internal.segment.bytes=200000", "-c", "durability=fsync")
+    fill(broker.address, "t", count=400)
+    martlet(broker, "topic", "set", "t", "cleanup.policy=compact", "min.compaction.lag.ms=3600000")
+    until((broker.directory / "t-0/compaction-gaps.deleted").exists)
+    broker.kill()
+    lost, following = (int(log.stem) for log in logs(broker.directory / "t-0")[1:3])
+    lose_segment(broker.directory / "t-0", 1)
+    broker.start()
+    assert reported(broker) == [f"{lost}-{following - 1}"]
 
 
 @pytest.mark.parametrize("content", [None, b"", b"0\n1\n5 2\n"])

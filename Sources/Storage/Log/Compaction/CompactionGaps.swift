@@ -57,8 +57,13 @@ struct CompactionGaps {
 
 extension PartitionLog {
     /// Attributes the present gaps of a compacted log to compaction, unless its gaps are recorded already. A full disk
-    /// postpones this to the next call. Once the log is in use, the caller must hold `maintenanceLock`.
+    /// postpones this to the next call.
     package func beginRecordingCompactionGaps() throws(StorageError) {
+        try withMaintenanceLock(recordPresentCompactionGaps)
+    }
+
+    /// Like `beginRecordingCompactionGaps`, for a caller that holds `maintenanceLock`.
+    func recordPresentCompactionGaps() throws(StorageError) {
         guard configuration.isCompacted || compaction.cleanedOffset != nil, view.segments.count > 1 else { return }
         do throws(StorageError) {
             guard try CompactionGaps.read(in: directory, fileSystem: fileSystem) == nil else { return }
@@ -66,6 +71,16 @@ extension PartitionLog {
         } catch {
             guard error.isOutOfResources else { throw error }
         }
+    }
+
+    /// Removes the record before a truncation to `end` that would let new records reuse the offsets of a gap. The
+    /// caller must hold `maintenanceLock`.
+    func forgetCompactionGaps(ifAnyAbove end: Offset) throws(StorageError) {
+        guard let last = try CompactionGaps.read(in: directory, fileSystem: fileSystem)?.ranges.last,
+            last.upperBound > end
+        else { return }
+        try CompactionGaps.remove(in: directory, fileSystem: fileSystem)
+        try fileSystem.storage.syncDirectory(directory)
     }
 
     /// Durably records the gap that a swap is about to leave. The caller must hold `maintenanceLock`.

@@ -61,6 +61,8 @@ enum SegmentSwap {
         var replaced: [String]
         /// The base offsets of the new segments.
         var bases: [Offset]
+        /// The offsets that the new segments span.
+        var offsets: [Range<Offset>]
     }
 
     /// Returns nil if there is nothing to finish. Throws if a new segment is damaged.
@@ -76,7 +78,10 @@ enum SegmentSwap {
         let logs = found.others.compactMap { SegmentFiles.parse($0.name)?.kind == .log ? $0.base : nil }.sorted()
         for swap in swaps where swap.kind == .log {
             guard let last = try lastBatch(of: directory + "/" + swap.name, base: swap.base, fileSystem: fileSystem)
-            else { continue }
+            else {
+                replaced.append(swap.base..<swap.base)
+                continue
+            }
             let range = swap.base..<last.batch.header.nextOffset
             try verifyLastBatch(last, replacing: range, of: logs, directory: directory, fileSystem: fileSystem)
             replaced.append(range)
@@ -84,12 +89,12 @@ enum SegmentSwap {
         return SwapRecoveryPlan(
             unfinished: invalid,
             replaced: found.others.filter { file in replaced.contains { $0.contains(file.base) } }.map(\.name),
-            bases: Set(swaps.map(\.base)).sorted())
+            bases: Set(swaps.map(\.base)).sorted(), offsets: replaced)
     }
 
-    /// Throws the error that `recover` would throw. Changes nothing.
-    static func check(_ directory: String, fileSystem: any FileSystem) throws(StorageError) {
-        _ = try plan(directory, fileSystem: fileSystem)
+    /// Returns the offsets of the segments that `recover` would put in place, or throws its error. Changes nothing.
+    static func check(_ directory: String, fileSystem: any FileSystem) throws(StorageError) -> [Range<Offset>] {
+        try plan(directory, fileSystem: fileSystem)?.offsets ?? []
     }
 
     /// Whether `name` may belong to an interrupted swap. If no file does, `recover` can be skipped.

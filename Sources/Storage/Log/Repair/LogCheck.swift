@@ -69,11 +69,6 @@ package struct LogCheck {
             try checkMetadataSnapshot(directory + "/" + entry.name)
         }
         if !isBrokerRunning, only == nil { try checkSwap() }
-        // An interrupted swap may have removed the old segments already. Startup puts the new one in their place.
-        for swap in entries.compactMap({ SegmentFiles.parse($0.name, suffix: SegmentFiles.swapSuffix) }) {
-            report.start = min(report.start, swap.base)
-            report.gaps.removeAll { $0.upperBound > swap.base }
-        }
         computeCountsAfterDamage()
         if only == nil { report.fingerprint = LogFingerprint(segments, end: report.end, lastChecksum: lastChecksum) }
         return report
@@ -81,7 +76,11 @@ package struct LogCheck {
 
     private mutating func checkSwap() throws(StorageError) {
         do throws(StorageError) {
-            try SegmentSwap.check(directory, fileSystem: fileSystem)
+            // An interrupted swap may have removed the old segments already. Startup puts the new one in their place.
+            for offsets in try SegmentSwap.check(directory, fileSystem: fileSystem) {
+                report.start = min(report.start, offsets.lowerBound)
+                report.gaps = Array(RangeSet(report.gaps).subtracting(RangeSet(offsets)).ranges)
+            }
         } catch {
             guard case .corrupt(let path, let position, let reason) = error else { throw error }
             report.findings.append(

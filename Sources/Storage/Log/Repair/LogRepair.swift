@@ -100,6 +100,8 @@ package struct LogRepair {
     package mutating func run(_ mode: Mode?) throws(StorageError) -> Offset {
         try RecoveryCheckpoint.remove(in: directory, fileSystem: fileSystem)
         let damaged = report.findings.filter { $0.damage != nil }
+        // A rewritten segment may leave a new gap, and a truncation lets new records reuse the offsets of old ones.
+        if !damaged.isEmpty { try CompactionGaps.remove(in: directory, fileSystem: fileSystem) }
         switch mode {
         case .dropDamaged:
             for base in Set(damaged.compactMap { base(of: $0.path) }).sorted() {
@@ -172,8 +174,6 @@ package struct LogRepair {
             position = damage.bytes.upperBound
         }
         _ = try copy(file, range: position..<size, base: base, cleaned: &cleaned)
-        // The new segment may end earlier, which must not count as another loss after every crash.
-        try CompactionGaps.remove(in: directory, fileSystem: fileSystem)
         _ = try cleaned.finish(aborted)
         try SegmentSwap.rename(
             base, in: directory, from: SegmentFiles.cleanedSuffix, to: SegmentFiles.swapSuffix, fileSystem: fileSystem)

@@ -36,6 +36,26 @@ import Testing
         #expect(try openLog(directory.path).log.missing(since: known) == nil)
     }
 
+    @Test func `a compaction gap that was truncated does not hide a later loss at its offsets`() throws {
+        let crashed = PreviousLogState(fingerprint: nil, recoveryPoint: .zero, isCompacted: true, missing: nil)
+        _ = try filled()
+        try remove(4)
+        var log = try openLog(directory.path).log
+        log.recordCompacted(below: Offset(6))
+        try log.beginRecordingCompactionGaps()
+        #expect(try log.missing(since: crashed) == nil)
+        _ = try log.truncate(to: Offset(4))
+        for _ in 0..<2 {
+            try log.rollActive()
+            _ = try log.append([try makeBatch(["c", "d"])])
+        }
+        try log.sync()
+        try log.close()
+        try remove(4)
+        log = try openLog(directory.path).log
+        #expect(try log.missing(since: crashed)?.description == "4-5")
+    }
+
     @Test func `the offsets of a lost segment are reported at any position`() throws {
         let known = remember(try filled())
         try remove(4)
