@@ -133,15 +133,23 @@ extension LocalReplicas {
         if compared != partition.leaderEpoch { replica.log.requireBucketCheck() }
     }
 
+    /// Checkpoints the start offsets that the replicas of `topic` will have without their tiered records. Precedes
+    /// `dropTieredRecordsIfDisabled`, because those records would otherwise look like lost segments after a crash.
+    func checkpointLocalStartOffsets(of topic: TopicView) {
+        guard state.withLock({ $0.isRegistered }) else { return }
+        let replicas = topic.replicas.filter { $0.value.log.view.hasRemoteRecords && !$0.value.directory.isStalled }
+            .sorted { $0.key < $1.key }.map(\.value)
+        for replica in replicas { replica.advanceStart(to: replica.log.localStartOffset) }
+        _ = tryWritingCheckpoints(for: replicas)
+    }
+
     /// Drops the tiered records from the log if tiered storage has been disabled for the topic.
     func dropTieredRecordsIfDisabled(_ replica: Partition, configuration: TopicConfiguration) {
         guard configuration.tiering == nil, replica.log.view.hasRemoteRecords else { return }
         _ = logFailure("cannot drop tiered records from the log after tiered storage was disabled", id: replica.id) {
             () throws(StorageError) in
-            // Checkpoint first. Otherwise, after a crash, the tiered records would look like lost segments.
-            replica.advanceStart(to: replica.log.localStartOffset)
-            try writeCheckpoints(ofLog: replica.id)
             try replica.log.abandonRemoteRecords()
         }
+        scheduleCheckpoint(for: replica.id)
     }
 }

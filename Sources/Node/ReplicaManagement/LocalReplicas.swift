@@ -255,6 +255,7 @@ package final class LocalReplicas: Sendable {
         _ topic: TopicImage, configuration: TopicConfiguration, before: TopicView?, wasRegistered: Bool,
         image: ClusterImage
     ) -> TopicView {
+        if let before, configuration.tiering == nil { checkpointLocalStartOffsets(of: before) }
         let openable = withoutIgnoredLogs(topic)
         var beingCreated: Set<Int32> = []
         var replicas: [Int32: Partition] = [:]

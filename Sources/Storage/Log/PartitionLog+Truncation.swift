@@ -145,7 +145,7 @@ extension PartitionLog {
         loader.isReload = true
         loader.producerLimit = makeProducerReplayLimit()
         defer { loader.producerLimit?.finish() }
-        return try loader.load(startOffset: start)
+        return try loader.load(startOffset: start, mayBeInBucket: view.hasRemoteRecords)
     }
 
     private func adoptState(_ loaded: PartitionLog) {

@@ -24,6 +24,8 @@ from bucket_fixtures import (  # noqa: F401
     value,
 )
 from command_line import martlet, run_martlet
+from confluent_kafka import Producer
+from disk_faults import FaultyDisk
 from harness import free_port, until
 from missing_records_fixtures import logs, lose_segment
 from quorum_fixtures import cluster, make_node  # noqa: F401
@@ -255,6 +257,8 @@ def test_lost_local_start_offset_file_deletes_no_objects(node, store):
     (node.directory / "t-0/local-start-offset").unlink()
     node.start()
     assert read(node, "t") == list(range(400))
+    restart(node, "kill")
+    assert read(node, "t") == list(range(400)) and "records are missing" not in node.log.read_text()
 
 
 def test_crash_right_after_tiering_is_disabled_is_no_loss(node, store):
@@ -264,3 +268,24 @@ def test_crash_right_after_tiering_is_disabled_is_no_loss(node, store):
     assert "\nt 0 400" in (node.directory / "log-start-offset-checkpoint").read_text()
     restart(node, "kill")
     assert offset(node, "t", -2) == 400 and "records are missing" not in node.log.read_text()
+
+
+def test_disabling_tiering_does_not_write_a_checkpoint_for_each_partition(make_tiered, store, tmp_path):
+    count = 50
+    disk = FaultyDisk(tmp_path, tmp_path)
+    disk.only("log-start-offset-checkpoint")
+    node = make_tiered(store, environment=disk.environment)
+    create(node, "t", "-p", str(count))
+    producer = Producer({"bootstrap.servers": node.address, "log_level": 0})
+    for partition in range(count):
+        producer.produce("t", "value", partition=partition)
+    assert producer.flush(120) == 0
+
+    def offloaded():
+        return len(list(node.directory.glob("t-*/local-start-offset")))
+
+    until(lambda: offloaded() == count)
+    before = disk.syncs
+    martlet(node, "topic", "set", "t", "remote.storage.enable=false", "remote.log.delete.on.disable=true", "-y")
+    until(lambda: offloaded() == 0)
+    assert 0 < disk.syncs - before < 5

@@ -101,7 +101,6 @@ package struct LogLoader {
             try removeLocalCopies(&files)
         } else if mayBeInBucket, !files.needsBucketCheck, let startOffset, startOffset < files.logs.first ?? .zero {
             // The first segments are lost. If the log started after them, their objects would be deleted too.
-            try TieringMarkerFiles.write(localStart: startOffset, in: directory, fileSystem: fileSystem)
             files.hasRemoteRecords = true
         }
         if mayBeInBucket, files.logs.isEmpty {

@@ -201,12 +201,18 @@ extension PartitionLog {
         }
     }
 
-    /// Records the present first segment of a tiered log, so that the loss of an earlier one is not detected again.
+    /// Updates `local-start-offset` if that file or the first local segments were lost, so that the loss is not detected
+    /// again. A full disk postpones this to the next startup.
     package func recordLocalStart() throws(StorageError) {
+        guard view.hasRemoteRecords else { return }
         try withMaintenanceLock { () throws(StorageError) in
-            let view = view
-            guard view.hasRemoteRecords else { return }
-            try TieringMarkerFiles.write(localStart: view.segments[0].base, in: directory, fileSystem: fileSystem)
+            let recorded = try TieringMarkerFiles.localStart(in: directory, fileSystem: fileSystem)
+            guard max(recorded, startOffset) < localStartOffset else { return }
+            do throws(StorageError) {
+                try TieringMarkerFiles.write(localStart: localStartOffset, in: directory, fileSystem: fileSystem)
+            } catch {
+                guard error.isOutOfResources else { throw error }
+            }
         }
     }
 
