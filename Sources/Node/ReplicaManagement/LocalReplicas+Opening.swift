@@ -117,11 +117,14 @@ extension LocalReplicas {
             let end = history.checkpoints.fingerprints?[id]?.end ?? opened.log.endOffset
             let isEndKnown = stored == nil && end >= missing.end
             recovery.recordMissing(missing, of: id, topicId: topic.id, formerEnd: isEndKnown ? end : nil, in: path)
+            if missing.state == .refilling { try opened.log.expectRefetch(below: missing.end) }
             if missing != stored { try missing.write(to: path, fileSystem: directory.fileSystem) }
         } else {
             if stored != nil { try MissingRecords.removeFile(in: path, fileSystem: directory.fileSystem) }
             state.withLock { $0.recovery.missing[key] = nil }
         }
+        // The old value is the evidence of a loss until that has been saved.
+        try opened.log.recordLocalStart()
         let replica = makeReplica(
             opened.log, topicId: topic.id, in: directory, highWatermark: history.checkpoints.highWatermarks[id])
         state.withLock { state in

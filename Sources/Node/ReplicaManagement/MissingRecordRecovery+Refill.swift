@@ -11,10 +11,9 @@ extension MissingRecordRecovery {
     /// Truncates or empties the log so that the missing records are refetched. Returns false if the log is busy.
     func startRefilling(_ replica: Partition, missing: MissingRecords) throws(StorageError) -> Bool {
         let log = replica.log
-        // The truncation also discards committed records after the gap, which are missing until they are refetched.
-        let formerEnd = max(missing.end, replica.highWatermark)
-        let mayReviveKeys = try log.mayHaveLostExpiredTombstones(from: missing.start, now: local.maintenance.time())
-        let startsOver = mayReviveKeys || missing.start < log.localStartOffset
+        // The truncation also discards the records after the gap, which are missing until they are refetched.
+        let formerEnd = max(missing.end, log.endOffset)
+        let startsOver = missing.start < log.localStartOffset
         if startsOver || missing.start < log.endOffset {
             // A copy of this log has the same gap.
             local.futures.dropFuture(of: replica.id)
@@ -32,6 +31,7 @@ extension MissingRecordRecovery {
         else {
             preconditionFailure("the range has at least one offset")
         }
+        try log.expectRefetch(below: remaining.end)
         try remaining.write(to: log.directory, fileSystem: log.fileSystem)
         local.state.withLock { $0.recovery.missing[replica.key]?.records = remaining }
         local.logger.warning(
@@ -62,12 +62,10 @@ extension MissingRecordRecovery {
             try clearMissingRecords(replica, missing: missing)
             return true
         }
-        try log.recordLocalStart()
-        let localRanges = missing.ranges.map { range in
-            let isRefetched = missing.state == .refilling
-            let start = isRefetched ? log.endOffset : log.view.hasRemoteRecords ? log.localStartOffset : .zero
-            return range.clamped(to: start..<Offset(.max))
-        }
+        let localStart = log.view.hasRemoteRecords ? log.localStartOffset : .zero
+        let localRanges =
+            missing.state == .refilling
+            ? [log.endOffset..<missing.end] : missing.ranges.map { $0.clamped(to: localStart..<Offset(.max)) }
         guard missing.state != .repaired, let accepted = MissingRecords(localRanges, state: .accepted) else {
             try removeMissingRecords(of: replica)
             return true

@@ -7,7 +7,7 @@
 package import Basics
 import Bytes
 import Environment
-import Records
+package import Records
 import Synchronization
 
 extension PartitionLog {
@@ -39,19 +39,27 @@ extension PartitionLog {
         return endOffset < previous.end ? MissingRecords([endOffset..<previous.end], state: .refilling) : nil
     }
 
-    /// Whether other replicas may already have expired tombstones at or after `offset`. If so, refetching only that part
-    /// of a compacted log would keep the values that the tombstones deleted. Blocks on disk I/O.
-    package func mayHaveLostExpiredTombstones(from offset: Offset, now: Timestamp) throws(StorageError) -> Bool {
+    /// Notes that the offsets from the log end up to `end` were lost, and will be fetched again. If the log is compacted,
+    /// they may include tombstones for the records that it has kept. Blocks on disk I/O.
+    package func expectRefetch(below end: Offset) throws(StorageError) {
         // The record of gaps outlives a change of the cleanup policy.
         let hasGapRecord = try CompactionGaps.read(in: directory, fileSystem: fileSystem) != nil
-        guard configuration.isCompacted || hasGapRecord, !view.hasRemoteRecords else { return false }
-        // All those tombstones were appended after any earlier record. Half of their retention is left for the refetch.
-        let recent = Timestamp(milliseconds: now.milliseconds - configuration.deleteRetentionMilliseconds / 2)
-        do throws(StorageError) {
-            return try firstOffset(atOrAfter: max(recent, Timestamp(milliseconds: 0)), limit: offset) == nil
-        } catch .corrupt {
-            return true
+        guard configuration.isCompacted || hasGapRecord, startOffset < endOffset else { return }
+        durability.withLock { $0.refetchEnd = end }
+    }
+
+    /// Whether the leader's `batches`, fetched at `offset`, show that it has compacted the offsets of `expectRefetch`.
+    /// It may then have expired their tombstones, so the log must start over, or it would keep deleted keys.
+    package func mayMissTombstones(in batches: [RecordBatch], fetchedAt offset: Offset) -> Bool {
+        var next = offset
+        for batch in batches {
+            let header = batch.header
+            guard header.baseOffset <= next, header.recordCount > header.lastOffsetDelta else {
+                return next < durability.withLock { $0.refetchEnd }
+            }
+            next = header.nextOffset
         }
+        return false
     }
 
     /// Offsets between two segments that no batch covers.

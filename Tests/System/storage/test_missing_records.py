@@ -276,8 +276,8 @@ def test_a_refilled_replica_compacts_its_log_from_the_start(make_node, lost):  #
     until(lambda: has_old_value() is False, 30)
 
 
-@pytest.mark.parametrize("later_policy", ["compact", "delete"])
-def test_a_refilled_replica_drops_a_value_whose_tombstone_has_expired(make_node, later_policy):  # noqa: F811
+@pytest.mark.parametrize("later_setting", ["cleanup.policy=compact", "cleanup.policy=delete", "delete.retention.ms=86400000"])
+def test_a_refilled_replica_drops_a_value_whose_tombstone_has_expired(make_node, later_setting):  # noqa: F811
     port = free_port()
     leader = make_node(port, controller_quorum_voters=f"1@127.0.0.1:{port}", log_cleaner_backoff_ms=10)
     follower = make_node(controller_quorum_voters=f"1@127.0.0.1:{port}", log_cleaner_enable="false")
@@ -303,7 +303,7 @@ def test_a_refilled_replica_drops_a_value_whose_tombstone_has_expired(make_node,
     stop(follower)
     lose_segment(follower.directory / "t-0", -1)
     until(has_tombstone_expired)
-    martlet(leader, "topic", "set", "t", f"cleanup.policy={later_policy}", "-y")
+    martlet(leader, "topic", "set", "t", later_setting, "-y")
     follower.start()
     in_sync([leader, follower], "t", 2)
     assert not any(b"deleted-key" in log.read_bytes() for log in logs(follower.directory / "t-0"))
@@ -320,13 +320,13 @@ def replicate_small_segments(make_node):  # noqa: F811
     martlet(leader, "topic", "create", "t", "--replica-assignment", "1:2", "-c", "internal.segment.bytes=200000",
             "-c", "min.insync.replicas=1")
     fill(leader.address, "t")
-    until(lambda: (path := follower.directory / "replication-offset-checkpoint").exists() and f"t 0 {COUNT}" in path.read_text())
     return leader, follower
 
 
 def test_offsets_that_a_refill_discarded_are_not_reused_if_the_leader_is_lost(make_node):  # noqa: F811
     leader, follower = replicate_small_segments(make_node)
-    stop(follower)
+    follower.kill()
+    (follower.directory / "replication-offset-checkpoint").write_text("0\n0\n")
     lose_segment(follower.directory / "t-0", 1)
     martlet(leader, "topic", "set", "t", "leader.replication.throttled.replicas=*", "-y")
     martlet(leader, "cluster", "set", "leader.replication.throttled.rate=1000", "--brokers", "1", "-y")
@@ -340,9 +340,9 @@ def test_offsets_that_a_refill_discarded_are_not_reused_if_the_leader_is_lost(ma
     assert read(follower.address, "t")[-1] == (COUNT, 0)
 
 
-def test_a_compacted_replica_that_lost_recent_records_keeps_the_earlier_ones(make_node):  # noqa: F811
+def test_a_compacted_replica_keeps_its_records_if_the_leader_has_all_the_lost_ones(make_node):  # noqa: F811
     leader, follower = replicate_small_segments(make_node)
-    martlet(leader, "topic", "set", "t", "cleanup.policy=compact", "min.compaction.lag.ms=3600000")
+    martlet(leader, "topic", "set", "t", "cleanup.policy=compact", "min.compaction.lag.ms=3600000", "delete.retention.ms=0", "-y")
     stop(follower)
     last = logs(follower.directory / "t-0")[-1]
     lose_segment(last.parent, -1)
@@ -350,3 +350,4 @@ def test_a_compacted_replica_that_lost_recent_records_keeps_the_earlier_ones(mak
     until(lambda: "fetching them from the leader" in follower.log.read_text())
     assert f"partition=t-0 from={int(last.stem)}" in follower.log.read_text()
     in_sync([leader, follower], "t", 2)
+    assert "fetching the whole log again" not in follower.log.read_text()
