@@ -117,7 +117,6 @@ extension LocalReplicas {
             let end = history.checkpoints.fingerprints?[id]?.end ?? opened.log.endOffset
             let isEndKnown = stored == nil && end >= missing.end
             recovery.recordMissing(missing, of: id, topicId: topic.id, formerEnd: isEndKnown ? end : nil, in: path)
-            if missing.state == .refilling { try opened.log.expectRefetch(below: missing.end) }
             if missing != stored { try missing.write(to: path, fileSystem: directory.fileSystem) }
         } else {
             if stored != nil { try MissingRecords.removeFile(in: path, fileSystem: directory.fileSystem) }

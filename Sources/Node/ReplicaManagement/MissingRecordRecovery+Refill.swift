@@ -13,7 +13,8 @@ extension MissingRecordRecovery {
         let log = replica.log
         // The truncation also discards the records after the gap, which are missing until they are refetched.
         let formerEnd = max(missing.end, log.endOffset)
-        let startsOver = missing.start < log.localStartOffset
+        // A compacted log starts over. The leader may have expired the tombstones of the records that it would keep.
+        let startsOver = try log.hasEverBeenCompacted() || missing.start < log.localStartOffset
         if startsOver || missing.start < log.endOffset {
             // A copy of this log has the same gap.
             local.futures.dropFuture(of: replica.id)
@@ -31,7 +32,6 @@ extension MissingRecordRecovery {
         else {
             preconditionFailure("the range has at least one offset")
         }
-        try log.expectRefetch(below: remaining.end)
         try remaining.write(to: log.directory, fileSystem: log.fileSystem)
         local.state.withLock { $0.recovery.missing[replica.key]?.records = remaining }
         local.logger.warning(

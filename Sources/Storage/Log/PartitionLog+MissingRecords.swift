@@ -7,7 +7,7 @@
 package import Basics
 import Bytes
 import Environment
-package import Records
+import Records
 import Synchronization
 
 extension PartitionLog {
@@ -37,29 +37,6 @@ extension PartitionLog {
     private func stillMissing(_ previous: MissingRecords?) -> MissingRecords? {
         guard let previous, previous.state == .refilling else { return previous }
         return endOffset < previous.end ? MissingRecords([endOffset..<previous.end], state: .refilling) : nil
-    }
-
-    /// Notes that the offsets from the log end up to `end` were lost, and will be fetched again. If the log is compacted,
-    /// they may include tombstones for the records that it has kept. Blocks on disk I/O.
-    package func expectRefetch(below end: Offset) throws(StorageError) {
-        // The record of gaps outlives a change of the cleanup policy.
-        let hasGapRecord = try CompactionGaps.read(in: directory, fileSystem: fileSystem) != nil
-        guard configuration.isCompacted || hasGapRecord, startOffset < endOffset else { return }
-        durability.withLock { $0.refetchEnd = end }
-    }
-
-    /// Whether the leader's `batches`, fetched at `offset`, show that it has compacted the offsets of `expectRefetch`.
-    /// It may then have expired their tombstones, so the log must start over, or it would keep deleted keys.
-    package func mayMissTombstones(in batches: [RecordBatch], fetchedAt offset: Offset) -> Bool {
-        var next = offset
-        for batch in batches {
-            let header = batch.header
-            guard header.baseOffset <= next, header.recordCount > header.lastOffsetDelta else {
-                return next < durability.withLock { $0.refetchEnd }
-            }
-            next = header.nextOffset
-        }
-        return false
     }
 
     /// Offsets between two segments that no batch covers.

@@ -52,7 +52,6 @@ extension PartitionLog {
             durability.directorySyncedAt = nil
             durability.closedAt = nil
             durability.compaction.cleanedOffset = nil
-            durability.refetchEnd = .zero
         }
         // Lower the recovery point before changing the log end offset and raise it afterward, so that it never exceeds
         // the end.

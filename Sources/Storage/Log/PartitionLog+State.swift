@@ -142,8 +142,6 @@ extension PartitionLog {
         /// Nil after a clean shutdown, and after the first sync.
         var inherited: InheritedWrites?
         var compaction = CompactionProgress()
-        /// The end of the lost offsets that a compacted log fetches again after its remaining records; zero if none.
-        var refetchEnd = Offset.zero
         var maintenance = MaintenanceState.allowed
 
         /// `isFirstUnsynced` means that all earlier appends have been synced or truncated.

@@ -338,16 +338,3 @@ def test_offsets_that_a_refill_discarded_are_not_reused_if_the_leader_is_lost(ma
     until(lambda: "the partition continues without them" in follower.log.read_text())
     fill(follower.address, "t", count=1)
     assert read(follower.address, "t")[-1] == (COUNT, 0)
-
-
-def test_a_compacted_replica_keeps_its_records_if_the_leader_has_all_the_lost_ones(make_node):  # noqa: F811
-    leader, follower = replicate_small_segments(make_node)
-    martlet(leader, "topic", "set", "t", "cleanup.policy=compact", "min.compaction.lag.ms=3600000", "delete.retention.ms=0", "-y")
-    stop(follower)
-    last = logs(follower.directory / "t-0")[-1]
-    lose_segment(last.parent, -1)
-    follower.start()
-    until(lambda: "fetching them from the leader" in follower.log.read_text())
-    assert f"partition=t-0 from={int(last.stem)}" in follower.log.read_text()
-    in_sync([leader, follower], "t", 2)
-    assert "fetching the whole log again" not in follower.log.read_text()

@@ -65,10 +65,6 @@ extension ReplicaFetcher {
             logError(entry, message: "the leader sent a damaged batch", fields: [("offset", "\(requested.offset)")])
             return backOff(id, epoch: entry.epoch)
         }
-        if entry.replica.log.mayMissTombstones(in: batches, fetchedAt: requested.offset) {
-            let message = "fetching the whole log again: the leader has compacted the missing records"
-            return emptyLog(id, entry: entry, at: entry.replica.log.startOffset, message: message)
-        }
         followed[id]?.leaderHighWatermark = Offset(data.highWatermark)
         if entry.replica.log.needsBucketCheck {
             entry.replica.log.markBucketChecked()
@@ -265,22 +261,20 @@ extension ReplicaFetcher {
                     self.followed[id]?.isTruncating = false
                     return self.backOff(id, epoch: entry.epoch)
                 }
-                self.emptyLog(
-                    id, entry: entry, at: start, message: "restarted the log at the leader's log start offset")
+                entry.replica.truncateFully(
+                    startingAt: start, in: entry.epoch,
+                    pool: self.service.local.work(in: entry.replica.directory).logChanges,
+                    on: self.loop,
+                    checkpoint: self.checkpointWriter(entry),
+                    completion: self.logChangeCompletion(for: id, entry: entry) { fetcher, end in
+                        fetcher.service.node.logger.info(
+                            "replica", message: "restarted the log at the leader's log start offset",
+                            fields: [
+                                ("partition", "\(entry.replica.id)"), ("leader", "\(fetcher.leader)"), ("at", "\(end)"),
+                            ])
+                    })
             }
         }
-    }
-
-    private func emptyLog(_ id: TopicIdPartition, entry: FollowedPartition, at start: Offset, message: String) {
-        followed[id]?.isTruncating = true
-        entry.replica.truncateFully(
-            startingAt: start, in: entry.epoch, pool: service.local.work(in: entry.replica.directory).logChanges,
-            on: loop, checkpoint: checkpointWriter(entry),
-            completion: logChangeCompletion(for: id, entry: entry) { fetcher, end in
-                fetcher.service.node.logger.info(
-                    "replica", message: message,
-                    fields: [("partition", "\(entry.replica.id)"), ("leader", "\(fetcher.leader)"), ("at", "\(end)")])
-            })
     }
 
     /// Handles OFFSET_MOVED_TO_TIERED_STORAGE by restarting the local log after the tiered records. The leader supplies
