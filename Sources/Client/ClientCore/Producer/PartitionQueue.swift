@@ -3,6 +3,7 @@
 
 import Basics
 import Bytes
+import Environment
 import Records
 
 /// An encoded batch that accepts no more records.
@@ -86,6 +87,8 @@ final class PartitionQueue {
     /// Sorted by `number`.
     private(set) var closed: [ClosedBatch] = []
     var inFlight = 0
+    /// The broker address to which the in-flight batches were sent.
+    var destination: SocketAddress?
     /// Whether the queue is in `Producer.active`. It must appear only once: a request that lists a partition twice gets
     /// one result for both batches.
     var isActive = false

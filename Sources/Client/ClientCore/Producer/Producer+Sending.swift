@@ -3,7 +3,8 @@
 // Ordering: a partition's batches are sent in creation order, so retries go first. With idempotence, several batches
 // may be in flight, because the broker rejects out-of-order batches and the log therefore preserves the order of `send`
 // calls. A broker without state for the producer accepts any initial sequence number (KIP-360), so the first batch is
-// sent alone. After a failure, a partition sends one batch at a time until one succeeds.
+// sent alone. After a failure, a partition sends one batch at a time until one succeeds. Only batches on the same
+// connection keep their order, so after a leader change, the partition first waits for its in-flight batches.
 
 import Basics
 import Bytes
@@ -40,13 +41,15 @@ extension Producer {
             if identity.hasSequenceGap, first.sequenceGeneration == nil { continue }
             guard maySend(queue, now: now, wakeAt: &wakeAt), let leader = leader(of: queue, now: now, wakeAt: &wakeAt)
             else { continue }
-            let index = requests.firstIndex { $0.node == leader }
+            guard queue.inFlight == 0 || queue.destination == leader.address else { continue }
+            queue.destination = leader.address
+            let index = requests.firstIndex { $0.node == leader.id }
             if let index {
                 guard requests[index].bytes + first.bytes.count <= settings.requestBytes else { continue }
                 requests[index].batches.append((queue, queue.takeFirst()))
                 requests[index].bytes += first.bytes.count
-            } else if inFlight[leader, default: 0] < settings.maxInFlight {
-                requests.append((leader, [(queue, queue.takeFirst())], first.bytes.count))
+            } else if inFlight[leader.id, default: 0] < settings.maxInFlight {
+                requests.append((leader.id, [(queue, queue.takeFirst())], first.bytes.count))
             }
         }
         for request in requests { send(request.batches, to: request.node) }
@@ -79,8 +82,8 @@ extension Producer {
             || (queue.backoffFailures == 0 && (identity.current == nil || queue.hasProducerState(identity.generation)))
     }
 
-    private func leader(of queue: PartitionQueue, now: Instant, wakeAt: inout Instant) -> NodeId? {
-        if let leader = client.metadata.leader(of: queue.partition), client.metadata.broker(leader) != nil {
+    private func leader(of queue: PartitionQueue, now: Instant, wakeAt: inout Instant) -> BrokerInfo? {
+        if let id = client.metadata.leader(of: queue.partition), let leader = client.metadata.broker(id) {
             return leader
         }
         queue.retryAt = now + .milliseconds(100)

@@ -89,6 +89,29 @@ import Testing
         #expect(cluster.values() == ["a", "b"])
     }
 
+    @Test(arguments: [false, true])
+    func `a batch for the new leader does not overtake one in flight to the old leader`(isIdempotent: Bool) throws {
+        cluster.announceProducerIds()
+        var settings = ProducerSettings()
+        settings.idempotence = isIdempotent ? .required : .off
+        let client = cluster.client()
+        let producer = Producer(client, settings: settings)
+        let loop = cluster.world.loop
+        let first = send("a", producer)
+        #expect(loop.advance { !first.values.isEmpty })
+        cluster.brokers[1]?.on(ProduceRequest.self) { _, _ in .silence }
+        let second = send("b", producer)
+        #expect(loop.advance { cluster.brokers[1]?.count(.produce) == 2 })
+
+        cluster.leaders = [2]
+        client.refreshMetadata(topics: ["t"], deadline: loop.now + .seconds(2)) { _ in }
+        #expect(loop.advance { client.metadata.leader(of: partition) == NodeId(2) })
+        let third = send("c", producer)
+        #expect(loop.advance(upTo: settings.deliveryTimeout) { !second.values.isEmpty && !third.values.isEmpty })
+        #expect(cluster.values() == ["a", "b", "c"])
+        #expect(try third.only?.get().offset == Offset(2))
+    }
+
     @Test(arguments: [
         ErrorCode.notEnoughReplicas, .notEnoughReplicasAfterAppend, .notLeaderOrFollower, .kafkaStorageError,
     ])
