@@ -80,6 +80,13 @@ final class OpenBatch {
 
 /// The undelivered records of one partition.
 final class PartitionQueue {
+    private struct Position {
+        let number: Int
+        let generation: Int
+
+        func precedes(_ batch: ClosedBatch) -> Bool { batch.sequenceGeneration == generation && batch.number > number }
+    }
+
     let partition: TopicPartition
     var open: OpenBatch?
     /// The size of the most recently closed batch, before compression.
@@ -89,6 +96,8 @@ final class PartitionQueue {
     var inFlight = 0
     /// The broker address to which the in-flight batches were sent.
     var destination: SocketAddress?
+    /// When to check whether the leader has changed, if batches are still in flight.
+    var leaderCheckAt = Instant.distantFuture
     /// Whether the queue is in `Producer.active`. It must appear only once: a request that lists a partition twice gets
     /// one result for both batches.
     var isActive = false
@@ -101,8 +110,10 @@ final class PartitionQueue {
     var lastBrokerError: ClientError?
     var nextSequence: Int32 = 0
     private var nextNumber = 0
-    /// The first batch of a generation that the broker rejected permanently on its first attempt.
-    private var gap: (number: Int, generation: Int)?
+    /// The first batch of a generation that the broker rejected permanently.
+    private var rejected: Position?
+    /// The batches of this generation with a higher number are known not to be stored.
+    private var gap: Position?
     /// The generation of the last stored batch, for which the leader has producer state.
     private var knownGeneration: Int?
 
@@ -137,19 +148,30 @@ final class PartitionQueue {
         }
     }
 
-    /// Records that the broker permanently rejected a batch on its first attempt. Later sequenced batches cannot have
-    /// been stored either, so their sequence numbers are cleared. This does not apply if the broker does not know the
-    /// producer yet, because it then accepts any sequence number (KIP-360).
-    func recordGap(at batch: ClosedBatch) {
+    /// Records that the broker permanently rejected a batch. If that was its first attempt, later batches cannot have
+    /// been stored either. Otherwise an earlier attempt may have succeeded, and `recordOutOfOrder` decides.
+    func recordRejection(of batch: ClosedBatch) {
+        // A broker that does not know the producer yet accepts any sequence number (KIP-360).
         guard let generation = batch.sequenceGeneration, generation == knownGeneration else { return }
-        if gap?.generation != generation || batch.number < gap?.number ?? .max { gap = (batch.number, generation) }
+        let position = Position(number: batch.number, generation: generation)
+        if rejected?.precedes(batch) != true { rejected = position }
+        if batch.attempts == 1, !isBehindGap(batch) { beginGap(after: position) }
+    }
+
+    /// Records that the broker has not stored a batch, because it lacks an earlier one. Behind a rejected batch, it
+    /// never will.
+    func recordOutOfOrder(_ batch: ClosedBatch) {
+        guard let rejected, rejected.precedes(batch), !isBehindGap(batch) else { return }
+        beginGap(after: Position(number: batch.number - 1, generation: rejected.generation))
+    }
+
+    /// Clears the sequence numbers of the later batches, so that they are sent with the next producer ID.
+    private func beginGap(after position: Position) {
+        gap = position
         for waiting in closed where isBehindGap(waiting) { waiting.sequenceGeneration = nil }
     }
 
-    private func isBehindGap(_ batch: ClosedBatch) -> Bool {
-        guard let gap else { return false }
-        return batch.sequenceGeneration == gap.generation && batch.number > gap.number
-    }
+    private func isBehindGap(_ batch: ClosedBatch) -> Bool { gap?.precedes(batch) ?? false }
 
     /// Reinserts a batch in its original position for a retry.
     func requeue(_ batch: ClosedBatch) {

@@ -27,6 +27,7 @@ extension Producer {
         let now = loop.now
         var wakeAt = Instant.distantFuture
         expire(at: now)
+        checkSilentLeaders(now: now, wakeAt: &wakeAt)
         if client.isClosed { failUnsentRecords(.closed) }
         if transaction?.dropsRecords ?? false { failUnsentRecords(.invalid("the transaction was aborted")) }
         for queue in active where queue.isIdle { queue.isActive = false }
@@ -53,6 +54,7 @@ extension Producer {
             }
         }
         for request in requests { send(request.batches, to: request.node) }
+        if !requests.isEmpty { wakeAt = min(wakeAt, now + Producer.leaderCheckInterval) }
         if !requests.isEmpty, active.contains(where: { !$0.closed.isEmpty }) { scheduleDrain() }
         timer.set(wakeAt)
     }
@@ -99,6 +101,10 @@ extension Producer {
         refresh(topic.name) { topic.isRefreshing = false }
     }
 
+    func refreshTopic(of queue: PartitionQueue) {
+        if let topic = topics[queue.partition.topic] { refresh(topic) }
+    }
+
     private func refresh(_ topic: String, done: @escaping () -> Void = {}) {
         client.refreshMetadata(topics: [topic], deadline: loop.now + .seconds(30)) { [self] result in
             if case .success(let metadata) = result, let info = metadata[topic], !info.error.isError,
@@ -129,11 +135,13 @@ extension Producer {
     private func send(_ batches: [(PartitionQueue, ClosedBatch)], to node: NodeId) {
         for (queue, batch) in batches {
             queue.inFlight += 1
+            queue.leaderCheckAt = loop.now + Producer.leaderCheckInterval
             batch.attempts += 1
             assignSequence(batch, queue: queue)
         }
         guard let channel = client.channel(to: node) else {
             for (queue, batch) in batches {
+                refreshTopic(of: queue)
                 requeue(batch, queue: queue, reason: .other("broker \(node) is unreachable"))
             }
             return
@@ -142,6 +150,8 @@ extension Producer {
         let request = request(of: batches)
         let timeout = settings.requestTimeout + .seconds(1)
         if settings.acks == 0 {
+            // Without responses, a closed connection is the only sign that the broker is no longer the leader.
+            if channel.state != .ready { for (queue, _) in batches { refreshTopic(of: queue) } }
             return channel.sendWithoutResponse(request, timeout: timeout) { [self] error in
                 inFlight[node, default: 1] -= 1
                 for (queue, batch) in batches {
@@ -225,6 +235,7 @@ extension Producer {
             return queue.requeue(batch)
         }
         if code.isRetriable || code == .unknownTopicId || waitsForEarlier {
+            if waitsForEarlier { queue.recordOutOfOrder(batch) }
             let isUpdated = client.metadata.applyLeaderHint(hint, of: queue.partition)
             if !isUpdated, code.refreshesMetadata || code == .unknownTopicId { refresh(queue.partition.topic) }
             requeue(batch, queue: queue, reason: .other("\(code)"))
@@ -236,7 +247,7 @@ extension Producer {
         if batch.sequenceGeneration != nil {
             // Earlier batches may already be stored, so they keep their sequence numbers until their responses arrive.
             identity.recordGap()
-            if code != .outOfOrderSequenceNumber, batch.attempts == 1 { queue.recordGap(at: batch) }
+            if code != .outOfOrderSequenceNumber { queue.recordRejection(of: batch) }
         }
         if code == .messageTooLarge { return failTooLarge(batch, queue: queue) }
         let detail = item.recordErrors.first?.batchIndexErrorMessage

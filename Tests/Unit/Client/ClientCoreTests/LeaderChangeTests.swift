@@ -112,6 +112,50 @@ import Testing
         #expect(try third.only?.get().offset == Offset(2))
     }
 
+    @Test func `a producer with acks 0 finds the new leader after the old one disconnects`() {
+        var settings = ProducerSettings()
+        settings.acks = 0
+        let producer = Producer(cluster.client(), settings: settings)
+        let loop = cluster.world.loop
+        _ = send("a", producer)
+        #expect(loop.advance { cluster.values() == ["a"] })
+        cluster.leaders = [2]
+        cluster.brokers[1]?.on(ProduceRequest.self) { _, _ in .hangUp }
+        for text in ["b", "c", "d", "e"] {
+            _ = send(text, producer)
+            loop.advance(.seconds(2))
+        }
+        #expect(cluster.values().suffix(2) == ["d", "e"])
+    }
+
+    /// Returns a producer whose record "b" is in flight to broker 1, which does not respond. Broker 2 is the new leader.
+    private func producerWithSilentLeader() -> Producer {
+        cluster.announceProducerIds()
+        var settings = ProducerSettings()
+        settings.requestTimeout = .seconds(3600)
+        let producer = Producer(cluster.client(), settings: settings)
+        let first = send("a", producer)
+        #expect(cluster.world.loop.advance { !first.values.isEmpty })
+        cluster.brokers[1]?.on(ProduceRequest.self) { _, _ in .park }
+        _ = send("b", producer)
+        #expect(cluster.world.loop.advance { cluster.brokers[1]?.count(.produce) == 2 })
+        cluster.leaders = [2]
+        return producer
+    }
+
+    @Test func `a producer leaves a hung leader once the cluster has fenced it`() {
+        let producer = producerWithSilentLeader()
+        cluster.brokers[1] = nil
+        #expect(cluster.world.loop.advance(upTo: .seconds(10)) { producer.bufferedBytes == 0 })
+        #expect(cluster.values() == ["a", "b"])
+    }
+
+    @Test func `a producer waits for the response of a former leader that is not fenced`() {
+        let producer = producerWithSilentLeader()
+        cluster.world.loop.advance(.seconds(20))
+        #expect(producer.bufferedBytes > 0 && cluster.values() == ["a"])
+    }
+
     @Test(arguments: [
         ErrorCode.notEnoughReplicas, .notEnoughReplicasAfterAppend, .notLeaderOrFollower, .kafkaStorageError,
     ])

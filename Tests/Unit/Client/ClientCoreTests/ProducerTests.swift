@@ -335,6 +335,24 @@ import Testing
         #expect(cluster.logs[0].map(\.header.baseSequence) == [0, 0])
     }
 
+    @Test func `a batch that is rejected on a retry does not fail the batches behind it`() {
+        let cluster = FakeCluster()
+        cluster.announceProducerIds()
+        let producer = Producer(
+            cluster.client(),
+            settings: settings {
+                $0.idempotence = .required
+                $0.batchRecords = 1
+            })
+        _ = send(["first"], producer)
+        #expect(flush(producer, cluster))
+        cluster.produceErrors = [.requestTimedOut, .none, .none, .invalidTimestamp]
+        let boxes = send(["refused", "second", "third"], producer)
+        #expect(flush(producer, cluster))
+        #expect(boxes.map { $0.only?.isSuccess } == [false, true, true])
+        #expect(cluster.values() == ["first", "second", "third"])
+    }
+
     @Test func `batches queued after a failed first batch get new sequence numbers`() {
         let cluster = FakeCluster()
         cluster.announceProducerIds()
