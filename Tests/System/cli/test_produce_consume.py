@@ -103,6 +103,19 @@ def test_last_records_skip_offsets_without_a_record(martlet):
     assert (last(1), last(1, "--read-committed")) == (["aborted"], ["c"])
 
 
+def test_records_of_an_unanswered_commit_are_not_reported_as_lost(martlet, broker):
+    martlet("produce", "t", "--transactional-id", "x", input=b"first\n")
+    producer = subprocess.Popen(
+        [BINARY, "produce", "t", "--transactional-id", "x", "--report", "%o\\n", "--timeout", "5s", "-b", broker.address],
+        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+    print("second", file=producer.stdin, flush=True)
+    assert producer.stdout.readline()
+    pause(broker.process)
+    _, errors = producer.communicate(timeout=60)
+    resume_process(broker.process)
+    assert producer.returncode == 5 and "0 records stored, 1 possibly stored" in errors, errors
+
+
 def test_messages_say_what_to_do(martlet):
     martlet("produce", "t", input=b"a\nb\nc\n")
     martlet("topic", "delete-records", "t", "--before", 1, "--execute")

@@ -78,9 +78,10 @@ final class InputPositions: Sendable {
         let location =
             first == 0 ? "" : summary.failed == 1 ? " (\(text(of: first)))" : ", starting at \(text(of: first))"
         let reason = isInterrupted ? summary.error.map { " (\($0))" } ?? "" : ""
+        let outcome = summary.mayBeCommitted ? "possibly stored" : "not stored"
         return
             """
-            \(count(summary.stored)) stored, \(summary.failed) not stored\(location)\(reason); read up to \
+            \(count(summary.stored)) stored, \(summary.failed) \(outcome)\(location)\(reason); read up to \
             \(text(of: summary.lastTag))
             """
     }

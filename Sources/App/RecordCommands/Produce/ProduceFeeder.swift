@@ -24,6 +24,8 @@ struct ProduceSummary: Sendable {
     /// The error and the tag of the first record that was not stored.
     var error: ClientError?
     var firstFailed: Int?
+    /// Whether the failed records belong to a transaction whose commit timed out, and may be stored after all.
+    var mayBeCommitted = false
     /// The first error in writing the delivery reports, other than a closed pipe.
     var reportError: FileError?
 
@@ -223,13 +225,20 @@ extension ProduceFeeder {
         let commits = shouldCommit && state.withLock { $0.summary.error == nil }
         var failure: ClientError?
         if commits {
-            let result = session.result {
-                confinedProducer.value.commitTransaction(deadline: $0.deadline, completion: $1)
+            let result = session.result { [session] _, completion in
+                // Like a delivery, a commit may have to outlast a failover.
+                let producer = confinedProducer.value
+                let deadline = session.loop.now + producer.settings.deliveryTimeout
+                producer.commitTransaction(deadline: deadline, completion: completion)
             }
             guard case .failure(let error) = result else {
                 return state.withLock { $0.committed = ($0.summary.read, $0.summary.lastTag) }
             }
             failure = error
+            if case .timedOut = error {
+                let mayBeCommitted: Bool = session.loop.wait { done in done(confinedProducer.value.mayBeCommitted) }
+                state.withLock { $0.summary.mayBeCommitted = mayBeCommitted }
+            }
         }
         _ = session.result { confinedProducer.value.abortTransaction(deadline: $0.deadline, completion: $1) }
         recordAbort(failure)

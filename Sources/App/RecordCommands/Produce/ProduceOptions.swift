@@ -43,6 +43,9 @@ extension ProduceCommand {
         OptionSpec(
             "--linger", value: "TIME",
             help: "How long to wait for a batch to fill. Default: 5ms, or 100ms while input arrives in bulk."),
+        OptionSpec(
+            "--timeout", "--timeout-ms", value: "TIME",
+            help: "Timeout for each operation. Default: 30s to deliver a record or to commit, otherwise 10s."),
         OptionSpec("--idempotent", "Require idempotence: fail if the broker provides no producer ID."),
         OptionSpec("--no-idempotence", "Disable idempotence: produce without a producer ID."),
         OptionSpec(
@@ -162,6 +165,9 @@ extension Arguments {
             settings.idempotence = .off
         }
         settings.deliveryTimeout = try duration("--timeout") ?? .seconds(30)
+        if let timeout = try number("request.timeout.ms", properties: properties, in: 1...Int(Int32.max)) {
+            settings.requestTimeout = .milliseconds(timeout)
+        }
         // Lingering counts toward the timeout, and must leave most of it for the delivery.
         if !has("--linger"), linger == nil {
             settings.bulkLinger = min(.milliseconds(100), settings.deliveryTimeout / 10)
