@@ -97,7 +97,10 @@ extension Producer {
         _ request: Request, deadline: Instant, code: KeyPath<Request.Response, ErrorCode>,
         completion: @escaping ResultHandler<Request.Response>
     ) {
-        transaction?.coordinator.send(request, deadline: deadline, code: { $0[keyPath: code] }) { [self] result in
+        // A hung coordinator is replaced after about this long. The next attempt looks for its successor.
+        let timeout = min(.seconds(10), client.settings.requestTimeout)
+        transaction?.coordinator.send(request, timeout: timeout, deadline: deadline, code: { $0[keyPath: code] }) {
+            [self] result in
             guard case .success(let response) = result else { return completion(result) }
             switch response[keyPath: code] {
             case .none: completion(result)

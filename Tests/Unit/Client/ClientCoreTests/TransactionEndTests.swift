@@ -103,6 +103,21 @@ import Testing
         return producer
     }
 
+    @Test func `a commit without a response is repeated within a deadline of 30 seconds`() {
+        let producer = begin()
+        end.values = [
+            { [end] _ in
+                end.values.append { _ in .respond(EndTxnResponse { $0.producerId = 9 }) }
+                return .park
+            }
+        ]
+        producer.send(ProducerRecord("a", partition: 0), to: "t")
+        let result = Box<Result<Void, ClientError>>()
+        producer.commitTransaction(deadline: loop.now + .seconds(30)) { result.values.append($0) }
+        #expect(loop.advance { result.only != nil })
+        #expect(result.only?.isSuccess == true)
+    }
+
     @Test(arguments: ["t", "coming"])
     func `commit and abort meet their deadline while records wait for a broker`(topic: String) {
         cluster.leaders = [-1]
