@@ -128,7 +128,7 @@ import Testing
         #expect(cluster.values().suffix(2) == ["d", "e"])
     }
 
-    /// Returns a producer whose record "b" is in flight to broker 1, which does not respond. Broker 2 is the new leader.
+    /// Returns a producer whose record "b" is in flight to broker 1, which does not respond. Broker 2 now leads.
     private func producerWithSilentLeader() -> Producer {
         cluster.announceProducerIds()
         var settings = ProducerSettings()
