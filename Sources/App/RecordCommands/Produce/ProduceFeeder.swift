@@ -24,7 +24,7 @@ struct ProduceSummary: Sendable {
     /// The error and the tag of the first record that was not stored.
     var error: ClientError?
     var firstFailed: Int?
-    /// Whether the failed records belong to a transaction whose commit timed out, and may be stored after all.
+    /// Whether the failed records belong to a transaction whose commit was not confirmed, and may be stored after all.
     var mayBeCommitted = false
     /// The first error in writing the delivery reports, other than a closed pipe.
     var reportError: FileError?
@@ -235,10 +235,8 @@ extension ProduceFeeder {
                 return state.withLock { $0.committed = ($0.summary.read, $0.summary.lastTag) }
             }
             failure = error
-            if case .timedOut = error {
-                let mayBeCommitted: Bool = session.loop.wait { done in done(confinedProducer.value.mayBeCommitted) }
-                state.withLock { $0.summary.mayBeCommitted = mayBeCommitted }
-            }
+            let mayBeCommitted: Bool = session.loop.wait { done in done(confinedProducer.value.mayBeCommitted) }
+            state.withLock { $0.summary.mayBeCommitted = mayBeCommitted }
         }
         _ = session.result { confinedProducer.value.abortTransaction(deadline: $0.deadline, completion: $1) }
         recordAbort(failure)

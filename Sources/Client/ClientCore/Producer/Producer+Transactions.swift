@@ -92,21 +92,28 @@ extension Producer {
         return identity.current != nil && !transaction.isEnding
     }
 
-    /// Sends a request to the coordinator, retrying while the previous transaction is still completing.
+    /// Sends a request to the coordinator, retrying while the previous transaction is still completing. Calls
+    /// `onRetry` when it repeats an attempt that may have succeeded.
     private func sendToCoordinator<Request: RequestMessage>(
         _ request: Request, deadline: Instant, code: KeyPath<Request.Response, ErrorCode>,
-        completion: @escaping ResultHandler<Request.Response>
+        onRetry: @escaping () -> Void = {}, completion: @escaping ResultHandler<Request.Response>
     ) {
         // A hung coordinator is replaced after about this long. The next attempt looks for its successor.
         let timeout = min(.seconds(10), client.settings.requestTimeout)
-        transaction?.coordinator.send(request, timeout: timeout, deadline: deadline, code: { $0[keyPath: code] }) {
-            [self] result in
+        let retryRequest = {
+            onRetry()
+            return request
+        }
+        transaction?.coordinator.send(
+            request, retryRequest: retryRequest, timeout: timeout, deadline: deadline, code: { $0[keyPath: code] }
+        ) { [self] result in
             guard case .success(let response) = result else { return completion(result) }
             switch response[keyPath: code] {
             case .none: completion(result)
             case .concurrentTransactions:
                 _ = loop.schedule(at: loop.now + .milliseconds(20)) {
-                    self.sendToCoordinator(request, deadline: deadline, code: code, completion: completion)
+                    self.sendToCoordinator(
+                        request, deadline: deadline, code: code, onRetry: onRetry, completion: completion)
                 }
             case let code:
                 let error = ClientError.refused(
@@ -189,7 +196,9 @@ extension Producer {
             $0.producerEpoch = current.epoch
             $0.committed = isCommitted
         }
-        sendToCoordinator(request, deadline: deadline, code: \.errorCode) { [self] result in
+        var wasRetried = false
+        sendToCoordinator(request, deadline: deadline, code: \.errorCode, onRetry: { wasRetried = true }) {
+            [self] result in
             transaction.isEnding = false
             defer { scheduleDrain() }
             if case .success(let response) = result, response.producerId >= 0 {
@@ -198,6 +207,7 @@ extension Producer {
                 transaction.reset()
                 return completion(.success(()))
             }
+            if transaction.isFenced, !wasRetried { transaction.mayBeCommitted = false }
             // Reinitializing the producer ID aborts the transaction if it is still open.
             if !transaction.isFenced {
                 identity.state = .missing

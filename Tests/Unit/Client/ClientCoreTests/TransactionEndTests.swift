@@ -118,6 +118,23 @@ import Testing
         #expect(result.only?.isSuccess == true)
     }
 
+    @Test(arguments: [false, true])
+    func `a fenced commit may have succeeded only if an earlier response was lost`(isLost: Bool) {
+        let producer = begin()
+        let refusal = Reaction.respond(EndTxnResponse { $0.errorCode = .producerFenced })
+        end.values = [
+            { [end] _ in
+                end.values.append { _ in refusal }
+                return isLost ? .hangUp : refusal
+            }
+        ]
+        producer.send(ProducerRecord("a", partition: 0), to: "t")
+        let result = Box<Result<Void, ClientError>>()
+        producer.commitTransaction(deadline: loop.now + .seconds(30)) { result.values.append($0) }
+        #expect(loop.advance { result.only != nil })
+        #expect(result.only?.isSuccess == false && producer.mayBeCommitted == isLost)
+    }
+
     @Test(arguments: ["t", "coming"])
     func `commit and abort meet their deadline while records wait for a broker`(topic: String) {
         cluster.leaders = [-1]
