@@ -10,6 +10,7 @@ import Bytes
 import ClientCore
 import CommandKit
 import Environment
+import KafkaProtocol
 import Reactor
 import Records
 import Synchronization
@@ -35,7 +36,7 @@ struct ProduceSummary: Sendable {
 /// Passes blocks of records to a producer and waits for the results.
 final class ProduceFeeder: Sendable {
     private struct State {
-        var queuedBlocks = 0
+        var queuedBlocks: [[ProducerRecord]] = []
         /// Set after a signal. No more records are accepted.
         var isStopped = false
         var isFinishing = false
@@ -44,6 +45,8 @@ final class ProduceFeeder: Sendable {
         var committed: (read: Int, tag: Int)?
         /// The number of records per transaction, or nil for a single transaction.
         var commitEvery: Int?
+
+        var blocksReader: Bool { isStopped || (queuedBlocks.count >= ProduceFeeder.maxBlocks && summary.error == nil) }
     }
 
     private static let maxBlocks = 4
@@ -91,16 +94,14 @@ final class ProduceFeeder: Sendable {
     private func feedChunk(_ records: [ProducerRecord], through tag: Int) {
         reportWriter.awaitCapacity()
         condition.withLock {
-            while state.withLock({ $0.isStopped || ($0.queuedBlocks >= Self.maxBlocks && $0.summary.error == nil) }) {
-                condition.wait()
-            }
+            while state.withLock({ $0.blocksReader }) { condition.wait() }
             state.withLock {
-                $0.queuedBlocks += records.isEmpty ? 0 : 1
+                if !records.isEmpty { $0.queuedBlocks.append(records) }
                 $0.summary.read += records.count
                 $0.summary.lastTag = tag
             }
         }
-        if !records.isEmpty { session.loop.post { [self] in send(records) } }
+        if !records.isEmpty { session.loop.post { [self] in sendOldestBlock() } }
         let isDue = state.withLock { state in
             state.committed.map { state.summary.read - $0.read >= state.commitEvery ?? .max } ?? false
         }
@@ -159,11 +160,17 @@ final class ProduceFeeder: Sendable {
         }
     }
 
-    /// Passes a block to the producer once it has buffer capacity.
-    private func send(_ records: [ProducerRecord]) {
+    /// Passes the oldest block to the producer once it has buffer capacity. Called once per block, in any order.
+    private func sendOldestBlock() {
         let producer = confinedProducer.value
-        guard !producer.isFull else { return producer.whenCapacityAvailable { self.send(records) } }
-        if let report {
+        guard !producer.isFull else { return producer.whenCapacityAvailable { self.sendOldestBlock() } }
+        let records = state.withLock { $0.queuedBlocks[0] }
+        if let error = state.withLock({ $0.summary.error }), error.isExpiry {
+            // These records would wait for another timeout, or be stored behind a gap.
+            let partition = TopicPartition(topic, -1)
+            record(
+                FailedRecords(partition: partition, error: error, count: records.count, firstTag: records.first?.tag))
+        } else if let report {
             for record in records {
                 producer.send(record, to: topic) { [self] result in
                     switch result {
@@ -178,7 +185,7 @@ final class ProduceFeeder: Sendable {
             producer.send(records, to: topic)
         }
         condition.withLock {
-            state.withLock { $0.queuedBlocks -= 1 }
+            state.withLock { _ = $0.queuedBlocks.removeFirst() }
             condition.wakeAll()
         }
     }
@@ -197,7 +204,7 @@ final class ProduceFeeder: Sendable {
     }
 
     private func flush(_ completion: @escaping @Sendable () -> Void) {
-        guard state.withLock({ $0.queuedBlocks == 0 }) else {
+        guard state.withLock({ $0.queuedBlocks.isEmpty }) else {
             return confinedProducer.value.whenCapacityAvailable { self.session.loop.post { self.flush(completion) } }
         }
         confinedProducer.value.flush(completion)
@@ -249,6 +256,17 @@ extension ProduceFeeder {
             state.summary.failed = state.summary.read - committed.read
             state.summary.firstFailed = committed.tag + 1
             state.summary.error = state.summary.error ?? error
+        }
+    }
+}
+
+extension ClientError {
+    /// Whether the producer retried a record until its delivery timeout.
+    fileprivate var isExpiry: Bool {
+        switch self {
+        case .timedOut: true
+        case .refused(let code, _): code.isRetriable
+        default: false
         }
     }
 }

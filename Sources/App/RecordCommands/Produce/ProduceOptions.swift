@@ -165,6 +165,7 @@ extension Arguments {
             settings.idempotence = .off
         }
         settings.deliveryTimeout = try duration("--timeout") ?? .seconds(30)
+        settings.adaptsBuffer = true
         if let timeout = try number("request.timeout.ms", properties: properties, in: 1...Int(Int32.max)) {
             settings.requestTimeout = .milliseconds(timeout)
         }

@@ -64,7 +64,8 @@ extension Producer {
         let due = open.openedAt + (isBulkLoad ? settings.bulkLinger ?? settings.linger : settings.linger)
         if isFlushing || open.builder.byteCount >= batchBytes(of: queue) { return close(queue) }
         guard queue.closed.isEmpty else { return }
-        if due <= now || (settings.lingersOnlyWhileBusy && hasIdleLeader(queue)) {
+        let blocksSender = isFull && bufferLimit.isReduced
+        if due <= now || blocksSender || (settings.lingersOnlyWhileBusy && hasIdleLeader(queue)) {
             close(queue)
         } else {
             wakeAt = min(wakeAt, due)
@@ -284,6 +285,7 @@ extension Producer {
         queue.backoffFailures = 0
         queue.lastBrokerError = nil
         queue.recordStored(batch)
+        bufferLimit.recordDelivery(batchBytes: batch.reservedBytes, timeLeft: batch.deadline - loop.now)
         releaseMemory(batch.reservedBytes) {
             for callback in batch.callbacks {
                 let (offset, overflows) = baseOffset.rawValue.addingReportingOverflow(Int64(callback.index))

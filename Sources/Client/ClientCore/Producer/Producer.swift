@@ -40,6 +40,7 @@ package final class Producer {
     package let settings: ProducerSettings
     /// Bytes of all records that have no result yet.
     package internal(set) var bufferedBytes = 0
+    var bufferLimit: BufferLimit
     /// Called for failed records without a handler of their own.
     package var onFailure: ((FailedRecords) -> Void)?
     var topics: [String: Topic] = [:]
@@ -63,6 +64,7 @@ package final class Producer {
     package init(_ client: ClusterClient, settings: ProducerSettings) {
         self.client = client
         self.settings = settings
+        bufferLimit = BufferLimit(settings)
         random = RandomSourceGenerator(client.environment.random)
         transaction = settings.transactionalId.map { ProducerTransaction(client, id: $0) }
     }
@@ -72,7 +74,7 @@ package final class Producer {
     // MARK: Accepting records
 
     /// Whether the buffer is full, in which case `send` fails.
-    package var isFull: Bool { bufferedBytes >= settings.bufferBytes }
+    package var isFull: Bool { bufferedBytes >= bufferLimit.bytes }
 
     /// Sends a record to `topic`. `report` is called once with the result.
     package func send(_ record: ProducerRecord, to topic: String, report: DeliveryHandler? = nil) {

@@ -36,6 +36,9 @@ package struct ProducerSettings: Sendable {
     package var requestBytes = 8 << 20
     /// The buffer size for undelivered records. `send` fails when the buffer is full.
     package var bufferBytes = 64 << 20
+    /// Whether the buffer is limited to what the brokers can store in time; see `BufferLimit`. Suits a sender that
+    /// waits for capacity, such as the reader of a file.
+    package var adaptsBuffer = false
     /// Time after which an undelivered record fails.
     package var deliveryTimeout = Duration.seconds(120)
     /// How long the broker may wait for the in-sync replicas.

@@ -33,6 +33,8 @@ final class FakeBroker {
     /// The number of connections since the start.
     fileprivate(set) var connectionCount = 0
     var isDown = false
+    /// The speed at which each connection receives requests. Nil is unlimited.
+    var bytesPerSecond: Int?
     private var handlers: [ApiKey: Handler] = [:]
     private var announced: [ApiKey: ClosedRange<Int16>] = [:]
 
@@ -100,6 +102,7 @@ final class FakeConnection: Transport {
     private var handler: (any TransportHandler)?
     private var assembler: FrameAssembler
     private var isOpen = true
+    private var lastArrival = Instant(nanoseconds: .min)
     fileprivate var isParked = false
 
     init(_ loop: any EventLoop, _ address: SocketAddress, _ broker: FakeBroker, chunkSize: Int) {
@@ -115,10 +118,13 @@ final class FakeConnection: Transport {
     func send(_ pieces: [Outgoing]) {
         guard isOpen else { return }
         let bytes = FakeConnection.joined(pieces)
-        loop.runNext { [self] in
+        let arrive = { [self] in
             guard isOpen else { return }
             try? assembler.receive(bytes, isInTarget: false) { frame in broker.handle(frame, self) }
         }
+        guard let speed = broker.bytesPerSecond else { return loop.runNext(arrive) }
+        lastArrival = max(lastArrival, loop.now) + .seconds(bytes.count) / speed
+        _ = loop.schedule(at: lastArrival, action: arrive)
     }
 
     static func joined(_ pieces: [Outgoing]) -> ByteSlice {
