@@ -7,6 +7,7 @@ import subprocess
 import pytest
 from command_line import run_martlet
 from harness import BINARY, pause, resume_process, until
+from lossy_proxy import END_TXN, LossyProxy
 
 
 @pytest.fixture
@@ -103,17 +104,27 @@ def test_last_records_skip_offsets_without_a_record(martlet):
     assert (last(1), last(1, "--read-committed")) == (["aborted"], ["c"])
 
 
-def test_records_of_an_unanswered_commit_are_not_reported_as_lost(martlet, broker):
-    martlet("produce", "t", "--transactional-id", "x", input=b"first\n")
-    producer = subprocess.Popen(
-        [BINARY, "produce", "t", "--transactional-id", "x", "--report", "%o\\n", "--timeout", "5s", "-b", broker.address],
-        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
-    print("second", file=producer.stdin, flush=True)
-    assert producer.stdout.readline()
-    pause(broker.process)
-    _, errors = producer.communicate(timeout=60)
-    resume_process(broker.process)
-    assert producer.returncode == 5 and "0 records stored, 1 possibly stored" in errors, errors
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_only_the_records_of_an_unanswered_commit_are_possibly_stored(make_broker, is_interrupted):
+    proxy = LossyProxy(0, seed=0, loss=1, api=END_TXN)
+    proxy.target = make_broker(f"advertised.listeners=PLAINTEXT://127.0.0.1:{proxy.port}").port
+    address = f"127.0.0.1:{proxy.port}"
+    with subprocess.Popen([BINARY, "produce", "t", "--transactional-id", "x", "--commit-every", "2", "-b", address],
+                          stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as producer:
+        print("a\nb\nc\nd\ne", file=producer.stdin, flush=True)
+        until(lambda: proxy.dropped)
+        if is_interrupted:
+            producer.send_signal(signal.SIGINT)
+        errors = producer.stderr.read()
+    assert producer.returncode == (130 if is_interrupted else 5), errors
+    assert "0 records stored, 2 possibly stored, starting at line 1" in errors, errors
+    assert run_martlet("consume", "t", "-e", "--read-committed", "-b", address).stdout == "a\nb\n"
+    proxy.close()
+
+
+def test_reports_cover_an_input_that_fills_the_buffer(martlet):
+    reports = martlet("produce", "t", "--partition", 0, "--report", "%o\\n", input=b"x\n" * 50_000).stdout
+    assert list(map(int, reports.split())) == list(range(50_000))
 
 
 def test_messages_say_what_to_do(martlet):

@@ -172,7 +172,7 @@ class StallingProxy(LossyProxy):
         self.is_open = threading.Event()
         self.is_open.set()
 
-    def _forward_responses(self, broker, client, produces):
+    def _forward_responses(self, broker, client, candidates):
         with contextlib.suppress(OSError):
             while (frame := read_frame(broker)) is not None:
                 self.is_open.wait()

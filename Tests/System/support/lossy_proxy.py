@@ -1,16 +1,17 @@
-"""A proxy that forwards requests, and randomly closes the connection instead of forwarding a Produce response."""
+"""A proxy that forwards requests, and randomly closes the connection instead of forwarding a response of one API."""
 import random
 import socket
 import struct
 import threading
 
-PRODUCE = 0
+PRODUCE, END_TXN = 0, 26
 
 
 class LossyProxy:
     """Listens on an ephemeral port. `target` may be changed while the proxy is running."""
 
-    def __init__(self, target: int, seed: int, loss: float):
+    def __init__(self, target: int, seed: int, loss: float, api: int = PRODUCE):
+        self.api = api
         self.target = target
         self.rng = random.Random(seed)
         self.loss = loss
@@ -36,22 +37,22 @@ class LossyProxy:
         except OSError:
             client.close()
             return
-        produces = set()
-        threading.Thread(target=self._forward_responses, args=(broker, client, produces), daemon=True).start()
+        candidates = set()
+        threading.Thread(target=self._forward_responses, args=(broker, client, candidates), daemon=True).start()
         while (frame := read_frame(client)) is not None:
             key, _, correlation = struct.unpack(">hhi", frame[4:12])
-            if key == PRODUCE:
-                produces.add(correlation)
+            if key == self.api:
+                candidates.add(correlation)
             try:
                 broker.sendall(frame)
             except OSError:
                 break
         shut_down(client, broker)
 
-    def _forward_responses(self, broker, client, produces):
+    def _forward_responses(self, broker, client, candidates):
         while (frame := read_frame(broker)) is not None:
             correlation, = struct.unpack(">i", frame[4:8])
-            if correlation in produces and self.rng.random() < self.loss:
+            if correlation in candidates and self.rng.random() < self.loss:
                 self.dropped += 1
                 break
             try:

@@ -40,6 +40,9 @@ final class ProduceFeeder: Sendable {
         /// Set after a signal. No more records are accepted.
         var isStopped = false
         var isFinishing = false
+        var isCommitting = false
+        /// The completion of a `stop` that waits for the commit in progress.
+        var deferredStop: (@Sendable (ProduceSummary) -> Void)?
         var summary = ProduceSummary()
         /// The record count and last tag as of the latest commit. Nil if not transactional.
         var committed: (read: Int, tag: Int)?
@@ -92,6 +95,8 @@ final class ProduceFeeder: Sendable {
 
     /// Submits records that all belong to the same transaction.
     private func feedChunk(_ records: [ProducerRecord], through tag: Int) {
+        // Records behind a failed transaction must not count as part of it.
+        if state.withLock({ $0.committed != nil && $0.summary.error != nil }) { return }
         reportWriter.awaitCapacity()
         condition.withLock {
             while state.withLock({ $0.blocksReader }) { condition.wait() }
@@ -117,13 +122,19 @@ final class ProduceFeeder: Sendable {
     /// Waits until every record has been stored or has failed. If `isInputComplete` is false, aborts any open
     /// transaction.
     func finish(isInputComplete: Bool = true) -> ProduceSummary {
-        condition.withLock {
-            while state.withLock({ $0.isStopped }) { condition.wait() }
-            state.withLock { $0.isFinishing = true }
-        }
+        changeUnlessStopped { $0.isFinishing = true }
         awaitResults()
         if state.withLock({ $0.committed != nil }) { endTransaction(shouldCommit: isInputComplete) }
         return session.loop.wait { [self] done in summarize(done) }
+    }
+
+    /// Never returns after a signal; the signal handler exits the process.
+    private func changeUnlessStopped(_ change: (inout State) -> Void) {
+        let isStopped = state.withLock { state in
+            if !state.isStopped { change(&state) }
+            return state.isStopped
+        }
+        while isStopped { condition.withLock { condition.wait() } }
     }
 
     private func awaitResults() { session.loop.wait { [self] done in flush { done(()) } } }
@@ -137,9 +148,11 @@ final class ProduceFeeder: Sendable {
         let isFirst = state.withLock { state in
             guard !state.isStopped, !state.isFinishing else { return false }
             state.isStopped = true
+            if state.isCommitting { state.deferredStop = completion }
             return true
         }
-        guard isFirst else { return false }
+        // Only the result of a commit in progress tells whether its records are stored.
+        guard isFirst, state.withLock({ $0.deferredStop == nil }) else { return isFirst }
         flush { [self] in
             guard state.withLock({ $0.committed != nil }) else { return summarize(completion) }
             confinedProducer.value.abortTransaction(deadline: session.loop.now + session.timeout) { _ in
@@ -171,22 +184,24 @@ final class ProduceFeeder: Sendable {
             record(
                 FailedRecords(partition: partition, error: error, count: records.count, firstTag: records.first?.tag))
         } else if let report {
-            for record in records {
-                producer.send(record, to: topic) { [self] result in
-                    switch result {
-                    case .success(let delivery): reportWriter.write(report.text(of: delivery, tag: record.tag))
-                    case .failure(let error):
-                        let partition = TopicPartition(topic, record.partition ?? -1)
-                        self.record(FailedRecords(partition: partition, error: error, count: 1, firstTag: record.tag))
-                    }
-                }
-            }
+            producer.send(records, to: topic, handlerFor: { handler(for: $0, report: report) })
         } else {
             producer.send(records, to: topic)
         }
         condition.withLock {
             state.withLock { _ = $0.queuedBlocks.removeFirst() }
             condition.wakeAll()
+        }
+    }
+
+    private func handler(for record: ProducerRecord, report: DeliveryReport) -> DeliveryHandler {
+        { [self, tag = record.tag, partition = record.partition] result in
+            switch result {
+            case .success(let delivery): reportWriter.write(report.text(of: delivery, tag: tag))
+            case .failure(let error):
+                let partition = TopicPartition(topic, partition ?? -1)
+                self.record(FailedRecords(partition: partition, error: error, count: 1, firstTag: tag))
+            }
         }
     }
 
@@ -227,26 +242,37 @@ extension ProduceFeeder {
     /// Commits the open transaction. Aborts it if `shouldCommit` is false, if a record has failed, or if the commit
     /// fails. Main thread.
     private func endTransaction(shouldCommit: Bool) {
-        let confinedProducer = confinedProducer
         awaitResults()
-        let commits = shouldCommit && state.withLock { $0.summary.error == nil }
-        var failure: ClientError?
-        if commits {
-            let result = session.result { [session] _, completion in
-                // Like a delivery, a commit may have to outlast a failover.
-                let producer = confinedProducer.value
-                let deadline = session.loop.now + producer.settings.deliveryTimeout
-                producer.commitTransaction(deadline: deadline, completion: completion)
-            }
-            guard case .failure(let error) = result else {
-                return state.withLock { $0.committed = ($0.summary.read, $0.summary.lastTag) }
-            }
-            failure = error
-            let mayBeCommitted: Bool = session.loop.wait { done in done(confinedProducer.value.mayBeCommitted) }
-            state.withLock { $0.summary.mayBeCommitted = mayBeCommitted }
+        guard shouldCommit, !hasFailed else { return abort(because: nil) }
+        changeUnlessStopped { $0.isCommitting = true }
+        commit()
+        let deferredStop = state.withLock { state in
+            state.isCommitting = false
+            return state.deferredStop
         }
+        if let deferredStop { session.loop.post { [self] in summarize(deferredStop) } }
+    }
+
+    private func commit() {
+        let confinedProducer = confinedProducer
+        let result = session.result { [session] _, completion in
+            // Like a delivery, a commit may have to outlast a failover.
+            let producer = confinedProducer.value
+            let deadline = session.loop.now + producer.settings.deliveryTimeout
+            producer.commitTransaction(deadline: deadline, completion: completion)
+        }
+        guard case .failure(let error) = result else {
+            return state.withLock { $0.committed = ($0.summary.read, $0.summary.lastTag) }
+        }
+        let mayBeCommitted: Bool = session.loop.wait { done in done(confinedProducer.value.mayBeCommitted) }
+        state.withLock { $0.summary.mayBeCommitted = mayBeCommitted }
+        abort(because: error)
+    }
+
+    private func abort(because error: ClientError?) {
+        let confinedProducer = confinedProducer
         _ = session.result { confinedProducer.value.abortTransaction(deadline: $0.deadline, completion: $1) }
-        recordAbort(failure)
+        recordAbort(error)
     }
 
     /// Counts all records since the last commit as failed.

@@ -166,9 +166,6 @@ extension Arguments {
         }
         settings.deliveryTimeout = try duration("--timeout") ?? .seconds(30)
         settings.adaptsBuffer = true
-        if let timeout = try number("request.timeout.ms", properties: properties, in: 1...Int(Int32.max)) {
-            settings.requestTimeout = .milliseconds(timeout)
-        }
         // Lingering counts toward the timeout, and must leave most of it for the delivery.
         if !has("--linger"), linger == nil {
             settings.bulkLinger = min(.milliseconds(100), settings.deliveryTimeout / 10)

@@ -59,10 +59,11 @@ package final class CoordinatorClient {
     /// - Parameter retryRequest: Builds a replacement request when the coordinator may have handled an attempt whose
     ///   response was lost.
     /// - Parameter timeout: The timeout of one attempt.
+    /// - Parameter firstTimeout: Replaces `timeout` until an attempt has timed out.
     /// - Parameter code: Extracts the top-level error code from a response.
     package func send<Request: RequestMessage>(
         _ request: Request, while shouldSend: @escaping () -> Bool = { true }, retryRequest: (() -> Request)? = nil,
-        timeout: Duration? = nil, deadline: Instant,
+        timeout: Duration? = nil, firstTimeout: Duration? = nil, deadline: Instant,
         code: @escaping (Request.Response) -> ErrorCode,
         completion: @escaping ResultHandler<Request.Response>
     ) {
@@ -72,12 +73,13 @@ package final class CoordinatorClient {
         }
         let now = client.loop.now
         guard now < deadline else { return completion(.failure(.timedOut(Request.apiKey, last: lastFailure))) }
-        let sendAgain = { [self] (request: Request) in
+        let sendAgain = { [self] (request: Request, firstTimeout: Duration?) in
             send(
-                request, while: shouldSend, retryRequest: retryRequest, timeout: timeout, deadline: deadline,
+                request, while: shouldSend, retryRequest: retryRequest, timeout: timeout, firstTimeout: firstTimeout,
+                deadline: deadline,
                 code: code, completion: completion)
         }
-        let resend = { sendAgain(request) }
+        let resend = { sendAgain(request, firstTimeout) }
         guard let address else {
             return findCoordinator(deadline, resend: resend, completion: { completion(.failure($0)) })
         }
@@ -87,7 +89,7 @@ package final class CoordinatorClient {
             self.address = nil
             retry(at: min(instant, deadline), resend: resend)
         case .channel(let channel):
-            let responseTimeout = min(timeout ?? client.settings.requestTimeout, deadline - now)
+            let responseTimeout = min(firstTimeout ?? timeout ?? client.settings.requestTimeout, deadline - now)
             let outstanding = OutstandingRequest(end: now + responseTimeout)
             if responseTimeout > client.settings.requestTimeout { scheduleProbe(channel, outstanding: outstanding) }
             channel.send(request, timeout: responseTimeout) { [self] result in
@@ -96,7 +98,8 @@ package final class CoordinatorClient {
                 case .failure(let error) where error.isRetriable:
                     lastFailure = .channel(error)
                     self.address = nil
-                    retryAfterBackoff(deadline) { sendAgain(retryRequest?() ?? request) }
+                    let nextTimeout = AttemptError.channel(error).isResponseTimeout ? nil : firstTimeout
+                    retryAfterBackoff(deadline) { sendAgain(retryRequest?() ?? request, nextTimeout) }
                 case .failure(let error): completion(.failure(.channel(error)))
                 case .success(let response):
                     guard isRetriable(code(response)) else {
@@ -105,7 +108,7 @@ package final class CoordinatorClient {
                     }
                     lastFailure = .other(code(response).message)
                     // The previous coordinator may have handled the request.
-                    retryAfterBackoff(deadline) { sendAgain(retryRequest?() ?? request) }
+                    retryAfterBackoff(deadline) { sendAgain(retryRequest?() ?? request, firstTimeout) }
                 }
             }
         }

@@ -83,16 +83,23 @@ package final class Producer {
 
     /// Sends records in order, or fails them all if the buffer is full. `report` is called once per record.
     package func send(_ records: [ProducerRecord], to name: String, report: DeliveryHandler? = nil) {
+        send(records, to: name, handlerFor: { _ in report })
+    }
+
+    /// Sends records in order, or fails them all if the buffer is full. Each record can have its own handler.
+    package func send(_ records: [ProducerRecord], to name: String, handlerFor: (ProducerRecord) -> DeliveryHandler?) {
         loop.assertInside()
         let topic = topic(name)
         let now = client.environment.clock.wallClock
         guard !isFull else {
-            return loop.runNext { for _ in records { report?(.failure(.bufferFull)) } }
+            let handlers = records.compactMap(handlerFor)
+            return loop.runNext { for handler in handlers { handler(.failure(.bufferFull)) } }
         }
         isBulkLoad = records.count >= 100
         let awaitsMetadata = topic.info == nil || !topic.recordsAwaitingMetadata.isEmpty
         for record in records {
             let reservedBytes = record.reservedBytes
+            let report = handlerFor(record)
             bufferedBytes += reservedBytes
             if awaitsMetadata {
                 topic.recordsAwaitingMetadata.append((record, reservedBytes, report))

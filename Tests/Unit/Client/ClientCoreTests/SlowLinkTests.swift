@@ -38,6 +38,12 @@ import Testing
         #expect(produce(150, within: .seconds(16_000_000 / bytesPerSecond)) { _ in } == 150)
     }
 
+    @Test func `a long delivery timeout does not make requests time out`() {
+        cluster.brokers[1]?.bytesPerSecond = 100_000
+        #expect(produce(150, within: .seconds(160)) { $0.deliveryTimeout = .seconds(600) } == 150)
+        #expect((0..<4).map { cluster.values($0).count }.reduce(0, +) == 150)
+    }
+
     @Test func `batches do not linger while they fill a reduced buffer`() {
         #expect(produce(40, within: .seconds(1)) { ($0.linger, $0.batchBytes) = (.seconds(5), 4 << 20) } == 40)
     }

@@ -118,6 +118,18 @@ import Testing
         #expect(result.only?.isSuccess == true)
     }
 
+    @Test func `a commit succeeds although each attempt takes 12 seconds`() {
+        let producer = begin()
+        end.values = [{ _ in .respond(EndTxnResponse { $0.producerId = 9 }) }]
+        producer.send(ProducerRecord("a", partition: 0), to: "t")
+        #expect(loop.advance { producer.bufferedBytes == 0 })
+        cluster.brokers[1]?.delays[.endTxn] = .seconds(12)
+        let result = Box<Result<Void, ClientError>>()
+        producer.commitTransaction(deadline: loop.now + .seconds(30)) { result.values.append($0) }
+        #expect(loop.advance { result.only != nil })
+        #expect(result.only?.isSuccess == true)
+    }
+
     @Test(arguments: [false, true])
     func `a fenced commit may have succeeded only if an earlier response was lost`(isLost: Bool) {
         let producer = begin()

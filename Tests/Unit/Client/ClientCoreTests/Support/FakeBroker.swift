@@ -35,6 +35,8 @@ final class FakeBroker {
     var isDown = false
     /// The speed at which each connection receives requests. Nil is unlimited.
     var bytesPerSecond: Int?
+    /// How long the broker takes to handle the requests of an API.
+    var delays: [ApiKey: Duration] = [:]
     private var handlers: [ApiKey: Handler] = [:]
     private var announced: [ApiKey: ClosedRange<Int16>] = [:]
 
@@ -86,7 +88,8 @@ final class FakeBroker {
         requests.append(
             ReceivedRequest(key: key, version: header.requestApiVersion, correlationId: header.correlationId))
         guard let handler = handlers[key] else { return connection.hangUp() }
-        handler(&reader, header, connection)
+        guard let delay = delays[key] else { return handler(&reader, header, connection) }
+        _ = connection.loop.schedule(at: connection.loop.now + delay) { handler(&reader, header, connection) }
     }
 }
 
