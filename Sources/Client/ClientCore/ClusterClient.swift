@@ -90,6 +90,14 @@ package final class ClusterClient {
         }
     }
 
+    /// A request that every broker answers without doing any work.
+    var pingRequest: ApiVersionsRequest {
+        ApiVersionsRequest {
+            $0.clientSoftwareName = settings.channel.softwareName
+            $0.clientSoftwareVersion = settings.channel.softwareVersion
+        }
+    }
+
     /// Returns the channel to a node, open or connecting, or nil if the node cannot be reached now.
     func channel(to node: NodeId, among own: BrokerChannels? = nil) -> Channel? {
         guard let broker = metadata.broker(node),

@@ -104,14 +104,16 @@ def test_last_records_skip_offsets_without_a_record(martlet):
     assert (last(1), last(1, "--read-committed")) == (["aborted"], ["c"])
 
 
-@pytest.mark.parametrize("is_interrupted", [False, True])
-def test_only_the_records_of_an_unanswered_commit_are_possibly_stored(make_broker, is_interrupted):
+@pytest.mark.parametrize(("lines", "is_interrupted"), [("abcde", False), ("ab", True)])
+def test_only_the_records_of_an_unanswered_commit_are_possibly_stored(make_broker, lines, is_interrupted):
     proxy = LossyProxy(0, seed=0, loss=1, api=END_TXN)
     proxy.target = make_broker(f"advertised.listeners=PLAINTEXT://127.0.0.1:{proxy.port}").port
     address = f"127.0.0.1:{proxy.port}"
-    with subprocess.Popen([BINARY, "produce", "t", "--transactional-id", "x", "--commit-every", "2", "-b", address],
+    options = [] if is_interrupted else ["--commit-every", "2"]
+    with subprocess.Popen([BINARY, "produce", "t", "--transactional-id", "x", *options, "-b", address],
                           stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as producer:
-        print("a\nb\nc\nd\ne", file=producer.stdin, flush=True)
+        print(*lines, sep="\n", file=producer.stdin)
+        producer.stdin.close()
         until(lambda: proxy.dropped)
         if is_interrupted:
             producer.send_signal(signal.SIGINT)
@@ -120,6 +122,11 @@ def test_only_the_records_of_an_unanswered_commit_are_possibly_stored(make_broke
     assert "0 records stored, 2 possibly stored, starting at line 1" in errors, errors
     assert run_martlet("consume", "t", "-e", "--read-committed", "-b", address).stdout == "a\nb\n"
     proxy.close()
+
+
+def test_failed_transaction_names_the_line_that_caused_it(martlet):
+    errors = martlet("produce", "t", "--transactional-id", "x", input=b"a\nb\n" + b"c" * 2_000_000, code=1).stderr.decode()
+    assert "3 not stored, starting at line 1" in errors and "produce: line 3 of the input: " in errors, errors
 
 
 def test_reports_cover_an_input_that_fills_the_buffer(martlet):

@@ -146,7 +146,8 @@ package final class ProduceJob {
             return
         }
         Diagnostics.print("martlet produce: \(positions.text(of: summary))")
-        var failure = Failure(positions.text(of: error, at: summary.firstFailed), code: Failure.code(of: error))
+        let tag = summary.errorTag ?? summary.firstFailed
+        var failure = Failure(positions.text(of: error, at: tag), code: Failure.code(of: error))
         failure.cause = error
         throw failure
     }

@@ -22,8 +22,10 @@ struct ProduceSummary: Sendable {
     /// The tag of the last line or file that was read.
     var lastTag = 0
     var failed = 0
-    /// The error and the tag of the first record that was not stored.
+    /// The first error, and the tag of the record that caused it.
     var error: ClientError?
+    var errorTag: Int?
+    /// The tag of the first record that was not stored. In a transaction, it can precede `errorTag`.
     var firstFailed: Int?
     /// Whether the failed records belong to a transaction whose commit was not confirmed, and may be stored after all.
     var mayBeCommitted = false
@@ -122,9 +124,11 @@ final class ProduceFeeder: Sendable {
     /// Waits until every record has been stored or has failed. If `isInputComplete` is false, aborts any open
     /// transaction.
     func finish(isInputComplete: Bool = true) -> ProduceSummary {
-        changeUnlessStopped { $0.isFinishing = true }
+        // The input may have ended because a signal killed the upstream process.
+        awaitPendingSignals()
         awaitResults()
         if state.withLock({ $0.committed != nil }) { endTransaction(shouldCommit: isInputComplete) }
+        changeUnlessStopped { $0.isFinishing = true }
         return session.loop.wait { [self] done in summarize(done) }
     }
 
@@ -211,6 +215,7 @@ final class ProduceFeeder: Sendable {
                 state.summary.failed += failure.count
                 if state.summary.error == nil || failure.firstTag ?? .max < state.summary.firstFailed ?? .max {
                     state.summary.error = failure.error
+                    state.summary.errorTag = failure.firstTag
                     state.summary.firstFailed = failure.firstTag
                 }
             }

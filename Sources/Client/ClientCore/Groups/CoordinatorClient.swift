@@ -59,11 +59,12 @@ package final class CoordinatorClient {
     /// - Parameter retryRequest: Builds a replacement request when the coordinator may have handled an attempt whose
     ///   response was lost.
     /// - Parameter timeout: The timeout of one attempt.
-    /// - Parameter firstTimeout: Replaces `timeout` until an attempt has timed out.
+    /// - Parameter probeInterval: How long an attempt waits before it probes the broker, and the timeout of a probe.
+    ///   Defaults to the request timeout.
     /// - Parameter code: Extracts the top-level error code from a response.
     package func send<Request: RequestMessage>(
         _ request: Request, while shouldSend: @escaping () -> Bool = { true }, retryRequest: (() -> Request)? = nil,
-        timeout: Duration? = nil, firstTimeout: Duration? = nil, deadline: Instant,
+        timeout: Duration? = nil, probeInterval: Duration? = nil, deadline: Instant,
         code: @escaping (Request.Response) -> ErrorCode,
         completion: @escaping ResultHandler<Request.Response>
     ) {
@@ -73,13 +74,13 @@ package final class CoordinatorClient {
         }
         let now = client.loop.now
         guard now < deadline else { return completion(.failure(.timedOut(Request.apiKey, last: lastFailure))) }
-        let sendAgain = { [self] (request: Request, firstTimeout: Duration?) in
+        let sendAgain = { [self] (request: Request) in
             send(
-                request, while: shouldSend, retryRequest: retryRequest, timeout: timeout, firstTimeout: firstTimeout,
+                request, while: shouldSend, retryRequest: retryRequest, timeout: timeout, probeInterval: probeInterval,
                 deadline: deadline,
                 code: code, completion: completion)
         }
-        let resend = { sendAgain(request, firstTimeout) }
+        let resend = { sendAgain(request) }
         guard let address else {
             return findCoordinator(deadline, resend: resend, completion: { completion(.failure($0)) })
         }
@@ -89,17 +90,17 @@ package final class CoordinatorClient {
             self.address = nil
             retry(at: min(instant, deadline), resend: resend)
         case .channel(let channel):
-            let responseTimeout = min(firstTimeout ?? timeout ?? client.settings.requestTimeout, deadline - now)
-            let outstanding = OutstandingRequest(end: now + responseTimeout)
-            if responseTimeout > client.settings.requestTimeout { scheduleProbe(channel, outstanding: outstanding) }
+            let responseTimeout = min(timeout ?? client.settings.requestTimeout, deadline - now)
+            let outstanding = OutstandingRequest(
+                end: now + responseTimeout, probeInterval: probeInterval ?? client.settings.requestTimeout)
+            if responseTimeout > outstanding.probeInterval { scheduleProbe(channel, outstanding: outstanding) }
             channel.send(request, timeout: responseTimeout) { [self] result in
                 outstanding.isFinished = true
                 switch result {
                 case .failure(let error) where error.isRetriable:
                     lastFailure = .channel(error)
                     self.address = nil
-                    let nextTimeout = AttemptError.channel(error).isResponseTimeout ? nil : firstTimeout
-                    retryAfterBackoff(deadline) { sendAgain(retryRequest?() ?? request, nextTimeout) }
+                    retryAfterBackoff(deadline) { sendAgain(retryRequest?() ?? request) }
                 case .failure(let error): completion(.failure(.channel(error)))
                 case .success(let response):
                     guard isRetriable(code(response)) else {
@@ -108,7 +109,7 @@ package final class CoordinatorClient {
                     }
                     lastFailure = .other(code(response).message)
                     // The previous coordinator may have handled the request.
-                    retryAfterBackoff(deadline) { sendAgain(retryRequest?() ?? request, firstTimeout) }
+                    retryAfterBackoff(deadline) { sendAgain(retryRequest?() ?? request) }
                 }
             }
         }
@@ -118,24 +119,28 @@ package final class CoordinatorClient {
 
     // MARK: Long-running requests
 
-    /// The state of a request that may take longer than `requestTimeout`.
+    /// The state of a request that may take longer than its probe interval.
     private final class OutstandingRequest {
         let end: Instant
+        let probeInterval: Duration
         var isFinished = false
 
-        init(end: Instant) { self.end = end }
+        init(end: Instant, probeInterval: Duration) {
+            self.end = end
+            self.probeInterval = probeInterval
+        }
     }
 
     /// Periodically probes the broker while a request is outstanding. If a probe fails, closes the channel so that the
     /// request is retried.
     private func scheduleProbe(_ channel: Channel, outstanding: OutstandingRequest) {
         let now = client.loop.now
-        _ = client.loop.schedule(at: now + client.settings.requestTimeout) { [weak self, weak channel] in
+        _ = client.loop.schedule(at: now + outstanding.probeInterval) { [weak self, weak channel] in
             guard let self, let channel, !outstanding.isFinished, !isClosed, channel.state != .closed else { return }
             // Write to the connection, so that a rebooted host responds with a TCP reset.
             if channel.state == .ready, channel.pendingCount == 1 {
                 channel.send(
-                    apiVersionsRequest, timeout: outstanding.end - client.loop.now + client.settings.requestTimeout
+                    client.pingRequest, timeout: outstanding.end - client.loop.now + client.settings.requestTimeout
                 ) {
                     _ in
                 }
@@ -144,17 +149,10 @@ package final class CoordinatorClient {
         }
     }
 
-    private var apiVersionsRequest: ApiVersionsRequest {
-        ApiVersionsRequest {
-            $0.clientSoftwareName = client.settings.channel.softwareName
-            $0.clientSoftwareVersion = client.settings.channel.softwareVersion
-        }
-    }
-
     private func probe(_ channel: Channel, outstanding: OutstandingRequest) {
         // An address in backoff has just failed, so treat the probe as failed.
         guard case .channel(let other) = probes.availability(to: channel.address) else { return channel.close() }
-        other.send(apiVersionsRequest, timeout: client.settings.requestTimeout) { [weak self, weak channel] result in
+        other.send(client.pingRequest, timeout: outstanding.probeInterval) { [weak self, weak channel] result in
             guard let self, let channel, !outstanding.isFinished else { return }
             if case .failure = result { return channel.close() }
             probes.keep(only: [])

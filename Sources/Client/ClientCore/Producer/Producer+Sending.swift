@@ -153,6 +153,7 @@ extension Producer {
         if settings.acks == 0 {
             // Without responses, a closed connection is the only sign that the broker is no longer the leader.
             if channel.state != .ready { for (queue, _) in batches { refreshTopic(of: queue) } }
+            unconfirmedWrites[node] = channel
             return channel.sendWithoutResponse(request, timeout: timeout) { [self] error in
                 inFlight[node, default: 1] -= 1
                 for (queue, batch) in batches {
@@ -285,7 +286,8 @@ extension Producer {
         queue.backoffFailures = 0
         queue.lastBrokerError = nil
         queue.recordStored(batch)
-        bufferLimit.recordDelivery(batchBytes: batch.reservedBytes, timeLeft: batch.deadline - loop.now)
+        let elapsed = settings.deliveryTimeout - (batch.deadline - loop.now)
+        bufferLimit.recordDelivery(batchBytes: batch.reservedBytes, after: elapsed)
         releaseMemory(batch.reservedBytes) {
             for callback in batch.callbacks {
                 let (offset, overflows) = baseOffset.rawValue.addingReportingOverflow(Int64(callback.index))

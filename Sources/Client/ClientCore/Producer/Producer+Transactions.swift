@@ -98,15 +98,14 @@ extension Producer {
         _ request: Request, deadline: Instant, code: KeyPath<Request.Response, ErrorCode>,
         onRetry: @escaping () -> Void = {}, completion: @escaping ResultHandler<Request.Response>
     ) {
-        // A hung coordinator is replaced after about this long. The next attempt looks for its successor, and waits
-        // longer in case the coordinator is only slow.
-        let timeout = min(.seconds(10), client.settings.requestTimeout)
         let retryRequest = {
             onRetry()
             return request
         }
+        // Probes detect a hung coordinator in 10 seconds, which is about when the cluster replaces it.
         transaction?.coordinator.send(
-            request, retryRequest: retryRequest, firstTimeout: timeout, deadline: deadline, code: { $0[keyPath: code] }
+            request, retryRequest: retryRequest, probeInterval: .seconds(5), deadline: deadline,
+            code: { $0[keyPath: code] }
         ) { [self] result in
             guard case .success(let response) = result else { return completion(result) }
             switch response[keyPath: code] {

@@ -10,6 +10,7 @@ import Basics
 import Bytes
 import Environment
 import KafkaConnection
+import KafkaProtocol
 import Records
 
 package final class Producer {
@@ -51,6 +52,8 @@ package final class Producer {
     let transaction: ProducerTransaction?
     /// Produce requests in flight for each broker.
     var inFlight: [NodeId: Int] = [:]
+    /// The latest connection to each broker that has carried a request with acks=0.
+    var unconfirmedWrites: [NodeId: Channel] = [:]
     var isDrainScheduled = false
     var isFlushing = false
     /// Whether the latest `send` had enough records for `ProducerSettings.bulkLinger` to apply.
@@ -265,10 +268,25 @@ package final class Producer {
 
     /// Sends all open batches without lingering. Calls `completion` once all records have completed.
     package func flush(_ completion: @escaping () -> Void) {
-        guard bufferedBytes > 0 else { return loop.runNext(completion) }
+        let finish = { self.awaitUnconfirmedWrites(completion) }
+        guard bufferedBytes > 0 else { return loop.runNext(finish) }
         isFlushing = true
-        flushWaiters.append(completion)
+        flushWaiters.append(finish)
         scheduleDrain()
+    }
+
+    /// With acks=0, a record completes while it may still be in the connection's send queue, which is discarded if the
+    /// process exits. A broker handles requests in order, so a response proves that it has received the earlier ones.
+    private func awaitUnconfirmedWrites(_ completion: @escaping () -> Void) {
+        let channels = unconfirmedWrites.sorted { $0.key < $1.key }.map(\.value).filter { $0.state != .closed }
+        var remaining = channels.count
+        guard remaining > 0 else { return completion() }
+        for channel in channels {
+            channel.send(client.pingRequest, timeout: settings.deliveryTimeout) { _ in
+                remaining -= 1
+                if remaining == 0 { completion() }
+            }
+        }
     }
 
     /// Releases buffer memory, calls `notify` to report the results, and then wakes capacity and flush waiters.

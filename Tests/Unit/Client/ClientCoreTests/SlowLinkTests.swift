@@ -3,6 +3,7 @@
 import Basics
 import Bytes
 import ClientCore
+import KafkaProtocol
 import Records
 import Testing
 
@@ -42,6 +43,23 @@ import Testing
         cluster.brokers[1]?.bytesPerSecond = 100_000
         #expect(produce(150, within: .seconds(160)) { $0.deliveryTimeout = .seconds(600) } == 150)
         #expect((0..<4).map { cluster.values($0).count }.reduce(0, +) == 150)
+    }
+
+    @Test func `a constant delay does not keep the buffer small`() {
+        cluster.brokers[1]?.delays[.produce] = .seconds(8)
+        #expect(produce(120, within: .seconds(50)) { $0.batchBytes = 512 << 10 } == 120)
+    }
+
+    @Test func `with acks 0, a flush waits until the broker has received the records`() {
+        cluster.brokers[1]?.bytesPerSecond = 100_000
+        var settings = ProducerSettings()
+        settings.acks = 0
+        let producer = Producer(cluster.client(), settings: settings)
+        producer.send(Array(repeating: ProducerRecord(partition: 0, value: value), count: 5), to: "t")
+        var received: Int?
+        producer.flush { [cluster] in received = cluster.values().count }
+        #expect(cluster.world.loop.advance { received != nil })
+        #expect(received == 5)
     }
 
     @Test func `batches do not linger while they fill a reduced buffer`() {

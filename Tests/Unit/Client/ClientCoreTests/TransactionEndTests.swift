@@ -103,29 +103,31 @@ import Testing
         return producer
     }
 
-    @Test func `a commit without a response is repeated within a deadline of 30 seconds`() {
+    @Test func `a commit outlasts a coordinator that hangs for 15 seconds`() throws {
         let producer = begin()
-        end.values = [
-            { [end] _ in
-                end.values.append { _ in .respond(EndTxnResponse { $0.producerId = 9 }) }
-                return .park
-            }
-        ]
+        let broker = try #require(cluster.brokers[1])
         producer.send(ProducerRecord("a", partition: 0), to: "t")
+        #expect(loop.advance { producer.bufferedBytes == 0 })
+        end.values = [{ _ in .park }]
+        broker.delays[.apiVersions] = .seconds(60)
+        _ = loop.schedule(at: loop.now + .seconds(15)) { [end] in
+            end.values = [{ _ in .respond(EndTxnResponse { $0.producerId = 9 }) }]
+            broker.delays = [:]
+        }
         let result = Box<Result<Void, ClientError>>()
         producer.commitTransaction(deadline: loop.now + .seconds(30)) { result.values.append($0) }
         #expect(loop.advance { result.only != nil })
         #expect(result.only?.isSuccess == true)
     }
 
-    @Test func `a commit succeeds although each attempt takes 12 seconds`() {
+    @Test func `a commit waits for a slow coordinator`() {
         let producer = begin()
         end.values = [{ _ in .respond(EndTxnResponse { $0.producerId = 9 }) }]
         producer.send(ProducerRecord("a", partition: 0), to: "t")
         #expect(loop.advance { producer.bufferedBytes == 0 })
         cluster.brokers[1]?.delays[.endTxn] = .seconds(12)
         let result = Box<Result<Void, ClientError>>()
-        producer.commitTransaction(deadline: loop.now + .seconds(30)) { result.values.append($0) }
+        producer.commitTransaction(deadline: loop.now + .seconds(20)) { result.values.append($0) }
         #expect(loop.advance { result.only != nil })
         #expect(result.only?.isSuccess == true)
     }

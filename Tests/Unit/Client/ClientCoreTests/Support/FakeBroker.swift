@@ -88,8 +88,10 @@ final class FakeBroker {
         requests.append(
             ReceivedRequest(key: key, version: header.requestApiVersion, correlationId: header.correlationId))
         guard let handler = handlers[key] else { return connection.hangUp() }
-        guard let delay = delays[key] else { return handler(&reader, header, connection) }
-        _ = connection.loop.schedule(at: connection.loop.now + delay) { handler(&reader, header, connection) }
+        let loop = connection.loop
+        connection.busyUntil = max(connection.busyUntil, loop.now + (delays[key] ?? .zero))
+        guard connection.busyUntil > loop.now else { return handler(&reader, header, connection) }
+        _ = loop.schedule(at: connection.busyUntil) { handler(&reader, header, connection) }
     }
 }
 
@@ -107,6 +109,8 @@ final class FakeConnection: Transport {
     private var isOpen = true
     private var lastArrival = Instant(nanoseconds: .min)
     fileprivate var isParked = false
+    /// When the last delayed request is handled. Later requests wait for it.
+    fileprivate var busyUntil = Instant(nanoseconds: .min)
 
     init(_ loop: any EventLoop, _ address: SocketAddress, _ broker: FakeBroker, chunkSize: Int) {
         self.loop = loop
