@@ -26,6 +26,8 @@ final class SimulatedShareState {
     /// Acknowledged offsets at or after the start offset.
     private var done: Set<Int64> = []
     private(set) var violations: [String] = []
+    /// Set from the start of a graceful shutdown until the broker starts again.
+    var isBrokerStopping = false
 
     init(_ group: String, simulator: Simulator, internet: VirtualInternet, steps: Int) {
         self.simulator = simulator
@@ -85,7 +87,12 @@ final class SimulatedShareState {
                 }
             ]
         }
-        call(request, version: 7, code: { $0.topics.first?.errorCode }) { [self] _, code in
+        let result = { [self] (response: CreateTopicsResponse) -> ErrorCode? in
+            let code = response.topics.first?.errorCode
+            // As in Kafka, a broker in controlled shutdown gets no new partitions.
+            return code == .invalidReplicationFactor && isBrokerStopping ? nil : code
+        }
+        call(request, version: 7, code: result) { [self] _, code in
             if code != .none, code != .topicAlreadyExists { recordViolation("the topic \(name) is not made: \(code)") }
             completion()
         }
@@ -272,11 +279,13 @@ package enum ShareStates {
             let moment = simulator.now + 100_000_000 + simulator.delay(upTo: 500_000)
             _ = simulator.run(seconds: 2, until: { simulator.now >= moment })
             if simulator.chance(30), machine.isServing {
+                for state in states { state.isBrokerStopping = true }
                 machine.stop()
             } else {
                 machine.kill(power: syncs && simulator.chance(50))
             }
             _ = simulator.run(seconds: 1, until: { simulator.chance(1) })
+            for state in states { state.isBrokerStopping = false }
             if machine.failure == nil { machine.start() }
             if let failure = machine.failure {
                 violations.append(failure)
