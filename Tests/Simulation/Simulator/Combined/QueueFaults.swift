@@ -342,6 +342,7 @@ package final class QueueFaults {
         recover()
         cluster.separate(brokers[2], from: brokers)
         client.publish("more", count: 1, to: "jobs")
-        expect(!cluster.isInSync && cluster.isReady(brokers[2]), rule: "falling behind later does not change readiness")
+        expect(simulator.eventually { !cluster.isInSync }, rule: "the separated broker leaves the ISR")
+        expect(cluster.isReady(brokers[2]), rule: "falling behind later does not change readiness")
     }
 }
