@@ -18,7 +18,7 @@ extension StreamsGroup {
     mutating func reconcile(_ memberId: String, owned: Tasks?, context: GroupContext, result: inout GroupResult) -> Bool
     {
         guard let member = members[memberId], !member.isReconciled(to: targetEpoch) else { return false }
-        if member.state == .unrevoked, StreamsGroup.mayOwn(member.revoking, reporting: owned) { return false }
+        if member.state == .unrevoked, StreamsGroup.hasYetToRevoke(member, reporting: owned) { return false }
         let next = nextStep(of: member, owned: owned)
         guard next != member else { return false }
         emit(.memberCurrent(memberId, next.currentAssignmentRecord), result: &result)
@@ -37,10 +37,11 @@ extension StreamsGroup {
             deadline: context.moment.now + .milliseconds(Int64(member.metadata.rebalanceTimeoutMs)))
     }
 
-    /// Whether the member may still own any of `tasks`. Assumes that it does if the request omits its tasks.
-    private static func mayOwn(_ tasks: Tasks, reporting owned: Tasks?) -> Bool {
-        guard let owned else { return !tasks.isEmpty }
-        return tasks.contains { task, role in role == .active ? owned[task] == .active : owned[task] != nil }
+    /// Whether the member may still own a task that it must revoke. Assumes so if the request omits its tasks.
+    private static func hasYetToRevoke(_ member: StreamsMember, reporting owned: Tasks?) -> Bool {
+        guard let owned else { return !member.revoking.isEmpty }
+        // A task that leaves the member counts in any role, because the member may have missed its promotion.
+        return member.revoking.keys.contains { member.assigned[$0] == nil ? owned[$0] != nil : owned[$0] == .active }
     }
 
     private func nextStep(of member: StreamsMember, owned: Tasks?) -> StreamsMember {
@@ -54,7 +55,7 @@ extension StreamsGroup {
             // A standby is not promoted until the active task has been released.
             next.assigned[task] = targetRole == .active ? role : targetRole
         }
-        if StreamsGroup.mayOwn(next.revoking, reporting: owned) {
+        if StreamsGroup.hasYetToRevoke(next, reporting: owned) {
             next.state = .unrevoked
             next.updateEpoch(member.epoch)
         } else {
