@@ -77,8 +77,7 @@ package final class CoordinatorClient {
         let sendAgain = { [self] (request: Request) in
             send(
                 request, while: shouldSend, retryRequest: retryRequest, timeout: timeout, probeInterval: probeInterval,
-                deadline: deadline,
-                code: code, completion: completion)
+                deadline: deadline, code: code, completion: completion)
         }
         let resend = { sendAgain(request) }
         guard let address else {

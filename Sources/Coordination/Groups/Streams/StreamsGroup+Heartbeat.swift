@@ -19,6 +19,7 @@ extension StreamsGroup {
         guard request.memberEpoch >= 0 else {
             return StreamsHeartbeatReply(response: try leave(request, context: context, result: &result))
         }
+        let isJoining = request.memberEpoch == ConsumerGroupMember.joinEpoch
         let owned = request.ownedTasks
         let (before, replaced) = try member(for: request, owned: owned, settings: context.settings)
         var member = before
@@ -32,28 +33,26 @@ extension StreamsGroup {
         if let owned { try StreamsGroup.checkTasks(owned, of: member, configured: configured) }
         // No error is possible from here on.
         let isFirst = topology == nil
-        if request.memberEpoch == ConsumerGroupMember.joinEpoch {
-            admit(before, replacing: replaced, client: client, context: context, result: &result)
-        }
+        if isJoining { admit(before, replacing: replaced, client: client, context: context, result: &result) }
         if hasChanged { emit(.member(member.id, member.metadata), result: &result) }
+        if isJoining { releaseConflictingTasks(of: member.id, result: &result) }
         if isFirst { emit(.topology(effective), result: &result) }
         recordTaskOffsets(of: request, configured: configured)
         if request.shutdownApplication { requestShutdown(by: member.id, context: context) }
         setConfiguredTopology(configured, context: context)
         updateEpoch(forceBump: hasChanged, context: context, result: &result)
         let delay = updateTarget(context, result: &result)
-        let hasNewTasks = reconcile(member.id, owned: owned, context: context, result: &result)
+        let hasNewTasks = reconcile(
+            member.id, reportedEpoch: request.memberEpoch, owned: owned, context: context, result: &result)
         recordHeartbeat(member.id, context: context)
-        let isMemberUpdated = hasNewTasks || hasChanged || request.memberEpoch == ConsumerGroupMember.joinEpoch
+        let isMemberUpdated = hasNewTasks || hasChanged || isJoining
         let changesEndpoints = isMemberUpdated && (member.metadata.userEndpoint ?? before.metadata.userEndpoint) != nil
         if changesEndpoints, !isFirst { endpointEpoch = (endpointEpoch &+ 1) & .max }
         let (problem, topics) = topicProblem(for: client, context: context)
         let statuses = statuses(
             of: member, delay: delay, problem: problem, version: client.version, settings: context.settings.streams)
         // Resend the assignment if the reported tasks differ from it, because the member may have missed a response.
-        let sendsTasks =
-            hasNewTasks || request.memberEpoch == ConsumerGroupMember.joinEpoch
-            || owned != nil && owned != members[member.id]?.assigned
+        let sendsTasks = hasNewTasks || isJoining || owned != nil && owned != members[member.id]?.assigned
         var response = response(
             to: member.id, statuses: statuses, sendsTasks: sendsTasks, settings: context.settings.streams)
         if changesEndpoints || request.endpointInformationEpoch != endpointEpoch {

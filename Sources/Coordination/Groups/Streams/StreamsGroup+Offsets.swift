@@ -1,7 +1,8 @@
 // Which members of a streams group may commit and fetch offsets.
 //
-// A commit for a partition is valid in the member's current epoch, and in an older one if the member already had the
-// task of the partition then: the response with the new epoch may still be in flight.
+// Only the member that runs a task may commit for its partitions. The current epoch alone does not prove this: a member
+// that has yet to open a task reports it as revoked, and may open it after the task has moved on. An older epoch is
+// valid if the member already had the task then, because the response with the new epoch may still be in flight.
 
 import Basics
 import KafkaProtocol
@@ -22,14 +23,14 @@ extension StreamsGroup {
         guard let member = members[commit.memberId] else { return .rejected(.unknownMemberId) }
         // Versions before 9 carry a generation ID instead of a member epoch.
         if !isTransactional, version < 9 { return .rejected(.unsupportedVersion) }
-        if received == member.epoch { return .granted }
         return received > member.epoch ? .rejected(.staleMemberEpoch) : .perPartition(.staleMemberEpoch)
     }
 
-    /// Whether a commit in an older epoch is still valid for this partition.
+    /// Whether a commit in the member's current or an older epoch is valid for this partition.
     func mayCommit(_ topic: String, partition: Int32, by memberId: String, epoch received: Int32) -> Bool {
         guard let member = members[memberId] else { return false }
-        return (subtopologiesByTopic[topic] ?? []).contains {
+        guard let subtopologies = subtopologiesByTopic[topic] else { return received == member.epoch }
+        return subtopologies.contains {
             member.taskEpochs[TaskId($0, partition: partition)].map { $0 <= received } ?? false
         }
     }

@@ -2,10 +2,10 @@
 //
 //     stable ─ new target ─▶ unrevoked ─ member revokes ─▶ unreleased ─ other members revoke ─▶ stable
 //
-// A task is active on at most one member. Within a process, only one member may hold a task in any role, because
-// members share its state files. A member owns a task until it acknowledges the revocation, and keeps its epoch until
-// then so that its commits remain valid. A task that only changes role on the same member is not closed and keeps its
-// state.
+// A task is assigned as active to at most one member. Within a process, only one member may hold a task in any role,
+// because members share its state files. A member owns a task until it reports its tasks without it, and keeps its
+// epoch until then so that its commits remain valid. A task that only changes role on the same member is not closed and
+// keeps its state.
 //
 // `owned` maps each task that the member reported in its heartbeat to its role. It is nil if the member omitted them.
 
@@ -15,11 +15,14 @@ import KafkaProtocol
 
 extension StreamsGroup {
     /// Moves the member one step towards its target assignment. Returns whether its assigned tasks have changed.
-    mutating func reconcile(_ memberId: String, owned: Tasks?, context: GroupContext, result: inout GroupResult) -> Bool
-    {
+    mutating func reconcile(
+        _ memberId: String, reportedEpoch: Int32, owned: Tasks?, context: GroupContext, result: inout GroupResult
+    ) -> Bool {
         guard let member = members[memberId], !member.isReconciled(to: targetEpoch) else { return false }
         if member.state == .unrevoked, StreamsGroup.hasYetToRevoke(member, reporting: owned) { return false }
-        let next = nextStep(of: member, owned: owned)
+        var next = nextStep(of: member, owned: owned)
+        // The member repeats its epoch until a response arrives, however many are lost.
+        if reportedEpoch != ConsumerGroupMember.joinEpoch { next.previousEpoch = reportedEpoch }
         guard next != member else { return false }
         emit(.memberCurrent(memberId, next.currentAssignmentRecord), result: &result)
         if next.state == .unrevoked {
@@ -28,6 +31,17 @@ extension StreamsGroup {
             timers.cancel(.rebalance, memberId: memberId)
         }
         return next.assigned != member.assigned
+    }
+
+    /// Takes from a rejoining member the tasks that another member of its process has, which is possible if it rejoins
+    /// from a different process. A joining member has no open tasks, so it need not revoke them.
+    mutating func releaseConflictingTasks(of memberId: String, result: inout GroupResult) {
+        guard var member = members[memberId] else { return }
+        let kept = member.assigned.filter { task, role in isFree(task, as: role, for: member) }
+        guard kept != member.assigned else { return }
+        member.assigned = kept
+        member.state = .unreleased
+        emit(.memberCurrent(memberId, member.currentAssignmentRecord), result: &result)
     }
 
     /// Starts the timer that removes the member unless it revokes its tasks within its rebalance timeout.

@@ -134,9 +134,8 @@ extension StreamsGroup {
         return member
     }
 
-    /// Validates a request's member epoch. The previous epoch is accepted, because the member may have missed the last
-    /// response, but only if it owns a subset of its assignment. It may still report a newly promoted active task as a
-    /// standby.
+    /// Validates a request's member epoch. The previous epoch is accepted, because the member may have missed
+    /// responses, but only if it reports no task that it has already released.
     private static func checkEpoch(_ epoch: Int32, of member: StreamsMember, owned: Tasks?) throws(GroupError) {
         guard member.state != .unknown || owned?.isEmpty == true else {
             throw GroupError(
@@ -145,9 +144,8 @@ extension StreamsGroup {
                     "The streams group member is in a unknown state. The member must abandon all its tasks and rejoin.")
         }
         if epoch == member.epoch { return }
-        let ownsAssigned =
-            owned?.allSatisfy { member.assigned[$0.key] == $0.value || member.assigned[$0.key] == .active } ?? false
-        guard epoch < member.epoch, epoch == member.previousEpoch, ownsAssigned else {
+        let ownsReported = owned?.allSatisfy { task, role in member.mayHave(task, as: role) } ?? false
+        guard epoch < member.epoch, epoch == member.previousEpoch, ownsReported else {
             throw .fencedEpoch(epoch, known: member.epoch, of: "streams")
         }
     }

@@ -40,6 +40,11 @@ package struct StreamsMember: Sendable, Equatable {
     /// Whether the member may still process the task.
     func runs(_ task: TaskId) -> Bool { assigned[task] == .active || revoking[task] == .active }
 
+    /// Whether the member may have the task open in this role. After a missed promotion, an active task is a standby.
+    func mayHave(_ task: TaskId, as role: TaskRole) -> Bool {
+        runs(task) || assigned[task] == role || revoking[task] == role
+    }
+
     /// The tasks that the member may have, in any role.
     var ownedTasks: Set<TaskId> { Set(assigned.keys).union(revoking.keys) }
 

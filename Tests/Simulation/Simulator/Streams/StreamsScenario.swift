@@ -68,6 +68,7 @@ package final class StreamsScenario {
 
     func number(in range: ClosedRange<Int>) -> Int { Int.random(in: range, using: &random) }
     func chance(_ percent: Int) -> Bool { hasFaults && number(in: 0...99) < percent }
+    func randomProcess() -> String { "p\(number(in: 1...4))" }
     func recordViolation(_ text: String) { violations.append(text) }
 
     func record(_ event: String) {
@@ -85,7 +86,7 @@ package final class StreamsScenario {
         case 0..<90: member.map(sendHeartbeat)
         case 90..<120: member.map(revoke)
         case 120..<150: member.map(work)
-        case 150..<162: if members.count < 6 { start(process: "p\(number(in: 1...4))", instance: nil) }
+        case 150..<162: if members.count < 6 { start(process: randomProcess(), instance: nil) }
         case 162..<168: member.map(end)
         case 168..<171: member?.stalledUntil = now + .seconds(Int64(number(in: 1...90)))
         case 171..<177: replaceCoordinator(isClean: true)

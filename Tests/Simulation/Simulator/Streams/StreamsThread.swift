@@ -19,9 +19,7 @@ final class StreamsThread {
     var reported: Tasks?
     /// The next record of each active task; nil while it has to ask for the committed offset.
     var positions: [TaskId: Int64] = [:]
-    /// When it has last got a response, and the heartbeats without one since then.
     var lastResponse: Instant
-    var lostCount = 0
     /// The last part of its address, which may change.
     var address = 1
     var stalledUntil = Instant(nanoseconds: 0)
@@ -82,7 +80,6 @@ extension StreamsScenario {
         let reply = decide { $0.streamsGroupHeartbeat(request, client: client, token: $1, moment: $2) }
         creations += reply?.topicsToCreate ?? []
         guard let response = reply?.response, !chance(5) else {
-            member.lostCount += 1
             member.reported = nil
             return record("\(member.id) gets no response")
         }
@@ -90,9 +87,9 @@ extension StreamsScenario {
         if response.memberEpoch < member.epoch {
             recordViolation("the epoch of \(member.id) fell from \(member.epoch)")
         }
-        (member.epoch, member.lastResponse, member.lostCount, member.reported) = (
-            response.memberEpoch, now, 0, member.tasks
-        )
+        member.epoch = response.memberEpoch
+        member.lastResponse = now
+        member.reported = member.tasks
         guard let active = response.activeTasks else { return }
         member.assigned = Tasks(
             active: active, standby: response.standbyTasks ?? [], warmup: response.warmupTasks ?? [])
@@ -108,10 +105,7 @@ extension StreamsScenario {
         // The coordinator has not heard its predecessor leave, and keeps the instance id for the rest of that session.
         if code == .unreleasedInstanceId { return }
         let isRemoved = code == .unknownMemberId && (member.hangs || now - member.lastResponse >= .seconds(45))
-        let isBehind = code == .fencedMemberEpoch && member.lostCount > 1
-        if !isRemoved, !isBehind {
-            recordViolation("\(member.id) has sent its heartbeats, and is refused with \(code)")
-        }
+        if !isRemoved { recordViolation("\(member.id) has sent its heartbeats, and is refused with \(code)") }
         member.epoch = 0
         member.tasks = [:]
         member.assigned = [:]
@@ -129,12 +123,12 @@ extension StreamsScenario {
         member.tasks = member.assigned
     }
 
-    /// The member is killed or leaves. A static one may be started again.
+    /// The member is killed or leaves. A static one may be started again, possibly in another process.
     func end(_ member: StreamsThread) {
         members.removeAll { $0 === member }
         record("\(member.id) ends")
         let isBack = member.instance != nil && chance(70)
-        if isBack { start(process: member.process, instance: member.instance) }
+        if isBack { start(process: chance(30) ? randomProcess() : member.process, instance: member.instance) }
         guard member.epoch > 0, chance(60) else { return }
         let request = member.heartbeat(epoch: isBack ? -2 : -1)
         let client = member.client

@@ -21,6 +21,9 @@ enum StreamsDifference: CaseIterable {
     case partitionsAfterLoad
     /// When Martlet rejects a changed topology, the error message also explains how to replace the topology.
     case topologyAdvice
+    /// Martlet rejects an offset commit for a task that the member does not run. Kafka accepts it in the member's
+    /// current epoch, so a former owner can overwrite the offsets of the new one.
+    case commitWithoutTask
 
     /// Groups for which Martlet writes one extra target assignment. When the initial delay ends, Kafka computes none if
     /// the group has received only the heartbeat that created it. This does not affect any response.
@@ -34,6 +37,7 @@ enum StreamsDifference: CaseIterable {
         case .existingTopics: ["88v1-264"]
         case .partitionsAfterLoad: ["89v1-21"]
         case .topologyAdvice: ["88v1-39", "88v1-40", "88v1-204", "88v1-202", "88v1-203"]
+        case .commitWithoutTask: ["8v9-08"]
         case .subtopologyTwice: ["88v1-148"]
         case .plugIn: ["88v1-228", "89v1-22", "88v1-234", "89v1-24", "88v1-240", "88v1-249", "88v1-250"]
         }
@@ -70,6 +74,10 @@ enum StreamsDifference: CaseIterable {
         case .plugIn: recorded.topologyDescriptionRequired = false
         default: break
         }
+    }
+
+    static func normalize(_ kind: StreamsDifference, _ recorded: inout [ErrorCode], _ actual: [ErrorCode]) {
+        if kind == .commitWithoutTask, recorded == [.none], actual == [.staleMemberEpoch] { recorded = actual }
     }
 
     static func normalize(

@@ -189,15 +189,6 @@ import Testing
         #expect(try coordinator.describeStreams().members.flatMap(\.targetAssignment.standbyTasks).count == 1)
     }
 
-    @Test func `a member that missed a promotion keeps the task until it closes its standby`() throws {
-        let coordinator = TestCoordinator.streams(["t": 1])
-        try coordinator.send(Heartbeat("a", 0))
-        coordinator.configure("g", GroupSettings.pauseKey, "-1")
-        let standby: Tasks = [TaskId("0", partition: 0): .standby]
-        for _ in 0..<2 { #expect(try coordinator.send(Heartbeat("a", 2, owned: standby)).response.memberEpoch == 2) }
-        #expect(try coordinator.send(Heartbeat("a", 2, owned: [:])).response.memberEpoch == 3)
-    }
-
     @Test func `a new coordinator resends endpoints`() throws {
         let coordinator = TestCoordinator.streams(["t": 2])
         var request = Heartbeat("a", 0)

@@ -177,7 +177,7 @@ final class StreamsReplay {
             }
             compare(
                 exchange, actual.flatMap(\.partitions).map(\.error),
-                response.topics.flatMap(\.partitions).map(\.errorCode))
+                response.topics.flatMap(\.partitions).map(\.errorCode), StreamsDifference.normalize)
         case .offsetFetch:
             let (request, response) = try exchange.decoded(OffsetFetchRequest.self)
             let actual = try request.groups.map { group in

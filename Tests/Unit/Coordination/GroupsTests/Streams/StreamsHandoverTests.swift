@@ -1,0 +1,91 @@
+// Task handovers in a streams group whose members miss responses, report outdated tasks or change their process.
+
+import Basics
+import Groups
+import KafkaProtocol
+import Testing
+
+@Suite struct StreamsHandoverTests {
+    private static let stateful = Heartbeat.Topology {
+        $0.subtopologies = [.subtopology("0", reads: ["t"], changelogs: ["c"])]
+    }
+
+    private let coordinator = TestCoordinator.streams(["t": 1, "c": 1]) { $0.streams.standbyCount = 1 }
+    private let active: Tasks = [TaskId("0", partition: 0): .active]
+    private let standby: Tasks = [TaskId("0", partition: 0): .standby]
+
+    /// The static member `a` runs the only task in epoch 2, and `b` has its standby in epoch 3.
+    init() throws {
+        try #require(try join("a", instance: "i").tasks == active)
+        try #require(try join("b").tasks == standby)
+    }
+
+    private func join(_ member: String, instance: String? = nil, process: String? = nil) throws
+        -> StreamsGroupHeartbeatResponse
+    {
+        var request = Heartbeat(member, 0, topology: Self.stateful, instance: instance)
+        request.processId = process ?? request.processId
+        return try coordinator.send(request).response
+    }
+
+    private func report(_ member: String, _ epoch: Int32, _ owned: Tasks) throws -> StreamsGroupHeartbeatResponse {
+        try coordinator.send(Heartbeat(member, epoch, owned: owned)).response
+    }
+
+    private func pause() { coordinator.configure("g", GroupSettings.pauseKey, "-1") }
+
+    @Test func `a member that missed a promotion keeps the task until it closes its standby`() throws {
+        try coordinator.send(Heartbeat("a", -1))
+        #expect(try report("b", 3, standby).tasks == active)
+        pause()
+        for epoch: Int32 in [3, 3, 4] {
+            let response = try report("b", epoch, standby)
+            #expect(response.memberEpoch == 4 && response.tasks == [:])
+        }
+        #expect(try report("b", 4, [:]).memberEpoch == 5)
+    }
+
+    @Test func `a member that misses several epochs is not fenced`() throws {
+        for epoch: Int32 in 4...6 {
+            #expect(try join("new-\(epoch)").errorCode == .none)
+            #expect(try report("a", 2, active).memberEpoch == epoch)
+        }
+        #expect(try coordinator.reloaded().send(Heartbeat("a", 2, owned: active)).response.memberEpoch == 6)
+    }
+
+    @Test func `a member that misses every response is removed at its rebalance timeout`() throws {
+        #expect(try report("a", 2, active).memberEpoch == 3)
+        pause()
+        for _ in 0..<3 {
+            #expect(try report("a", 2, active).tasks == [:])
+            coordinator.advance(.seconds(11))
+        }
+        #expect(try report("a", 2, active).errorCode == .unknownMemberId)
+    }
+
+    @Test func `a member that opens a task after its revocation cannot commit for it`() throws {
+        // The member has received the task, but reports none because it has yet to open it.
+        pause()
+        #expect(try report("a", 2, [:]).memberEpoch == 4)
+        #expect(coordinator.commit(5, member: "a", generation: 4) == .staleMemberEpoch)
+        #expect(coordinator.fetch() == "-1")
+    }
+
+    @Test func `a member commits for a task that it is revoking, but not for a standby`() throws {
+        #expect(coordinator.commit(5, member: "b", generation: 3) == .staleMemberEpoch)
+        pause()
+        #expect(try report("a", 2, active).tasks == [:])
+        #expect(coordinator.commit(5, member: "a", generation: 2) == .none)
+    }
+
+    @Test func `a static member keeps its tasks in a new process`() throws {
+        try coordinator.send(Heartbeat("a", -2, instance: "i"))
+        #expect(try join("a2", instance: "i").tasks == active)
+    }
+
+    @Test func `a static member does not inherit a task that its new process already has`() throws {
+        try coordinator.send(Heartbeat("a", -2, instance: "i"))
+        #expect(try join("a2", instance: "i", process: "process-b").tasks == [:])
+        #expect(try report("b", 3, standby).tasks == active)
+    }
+}
