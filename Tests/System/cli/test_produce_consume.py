@@ -124,6 +124,24 @@ def test_only_the_records_of_an_unanswered_commit_are_possibly_stored(make_broke
     proxy.close()
 
 
+def test_records_without_a_response_are_unconfirmed_instead_of_not_stored(make_broker):
+    proxy = LossyProxy(0, seed=0, loss=1)
+    proxy.target = make_broker(f"advertised.listeners=PLAINTEXT://127.0.0.1:{proxy.port}").port
+    address = f"127.0.0.1:{proxy.port}"
+    run_martlet("topic", "create", "t", "-p", 1, "-b", address)
+    errors = run_martlet("produce", "t", "--timeout", "10s", "-b", address, input="a\n", code=5).stderr
+    assert "0 records stored, 1 unconfirmed (line 1 of the input)" in errors, errors
+    assert run_martlet("consume", "t", "-e", "-b", address).stdout == "a\n"
+    proxy.close()
+
+
+def test_resume_point_after_a_transaction_is_not_inside_a_json_object(martlet):
+    objects = b'{\n  "value": "a"\n}\n' * 3 + b"invalid\n"
+    options = ["--input", "json", "--transactional-id", "x", "--commit-every", 2]
+    errors = martlet("produce", "t", *options, input=objects, code=1).stderr.decode()
+    assert "2 records stored, 1 not stored (line 7 of the input)" in errors, errors
+
+
 def test_failed_transaction_names_the_line_that_caused_it(martlet):
     errors = martlet("produce", "t", "--transactional-id", "x", input=b"a\nb\n" + b"c" * 2_000_000, code=1).stderr.decode()
     assert "3 not stored, starting at line 1" in errors and "produce: line 3 of the input: " in errors, errors

@@ -78,7 +78,7 @@ final class InputPositions: Sendable {
         let location =
             first == 0 ? "" : summary.failed == 1 ? " (\(text(of: first)))" : ", starting at \(text(of: first))"
         let reason = isInterrupted ? summary.error.map { " (\($0))" } ?? "" : ""
-        let outcome = summary.mayBeCommitted ? "possibly stored" : "not stored"
+        let outcome = summary.failureOutcome.rawValue
         return
             """
             \(count(summary.stored)) stored, \(summary.failed) \(outcome)\(location)\(reason); read up to \

@@ -15,26 +15,6 @@ import Reactor
 import Records
 import Synchronization
 
-/// The outcome of a produce command.
-struct ProduceSummary: Sendable {
-    /// The number of records that were read.
-    var read = 0
-    /// The tag of the last line or file that was read.
-    var lastTag = 0
-    var failed = 0
-    /// The first error, and the tag of the record that caused it.
-    var error: ClientError?
-    var errorTag: Int?
-    /// The tag of the first record that was not stored. In a transaction, it can precede `errorTag`.
-    var firstFailed: Int?
-    /// Whether the failed records belong to a transaction whose commit was not confirmed, and may be stored after all.
-    var mayBeCommitted = false
-    /// The first error in writing the delivery reports, other than a closed pipe.
-    var reportError: FileError?
-
-    var stored: Int { read - failed }
-}
-
 /// Passes blocks of records to a producer and waits for the results.
 final class ProduceFeeder: Sendable {
     private struct State {
@@ -81,8 +61,9 @@ final class ProduceFeeder: Sendable {
         var rest = records[...]
         while let transactionCapacity, transactionCapacity > 0, rest.count > transactionCapacity {
             let part = rest.prefix(transactionCapacity)
-            feedChunk(Array(part), through: part.last?.tag ?? tag)
             rest = rest.dropFirst(transactionCapacity)
+            // A JSON object can span several lines, so the part extends to the line before the next record.
+            feedChunk(Array(part), through: rest.first?.tag.map { $0 - 1 } ?? tag)
         }
         feedChunk(Array(rest), through: tag)
     }
@@ -213,6 +194,7 @@ final class ProduceFeeder: Sendable {
         condition.withLock {
             state.withLock { state in
                 state.summary.failed += failure.count
+                if state.committed == nil, failure.error.mayFollowWrite { state.summary.failureOutcome = .unconfirmed }
                 if state.summary.error == nil || failure.firstTag ?? .max < state.summary.firstFailed ?? .max {
                     state.summary.error = failure.error
                     state.summary.errorTag = failure.firstTag
@@ -270,7 +252,7 @@ extension ProduceFeeder {
             return state.withLock { $0.committed = ($0.summary.read, $0.summary.lastTag) }
         }
         let mayBeCommitted: Bool = session.loop.wait { done in done(confinedProducer.value.mayBeCommitted) }
-        state.withLock { $0.summary.mayBeCommitted = mayBeCommitted }
+        if mayBeCommitted { state.withLock { $0.summary.failureOutcome = .possiblyCommitted } }
         abort(because: error)
     }
 
@@ -299,5 +281,10 @@ extension ClientError {
         case .refused(let code, _): code.isRetriable
         default: false
         }
+    }
+
+    /// Whether a broker may have stored the record in spite of this error.
+    fileprivate var mayFollowWrite: Bool {
+        if case .channel = self { true } else { isExpiry }
     }
 }
