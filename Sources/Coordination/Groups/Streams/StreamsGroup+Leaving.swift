@@ -76,7 +76,7 @@ extension StreamsGroup {
         if members.values.allSatisfy({ $0.epoch == ConsumerGroupMember.staticLeaveEpoch }) { shutdownRequester = nil }
     }
 
-    /// Writes the tombstones of a member, and forgets its task offsets.
+    /// Writes the tombstones of a member, and forgets its reported task offsets and epoch.
     mutating func emitRemoval(of memberId: String, result: inout GroupResult) {
         for record in [
             StreamsRecord.memberCurrent(memberId, nil), .memberTarget(memberId, nil), .member(memberId, nil),
@@ -84,6 +84,7 @@ extension StreamsGroup {
             emit(record, result: &result)
         }
         taskOffsets[memberId] = nil
+        reportedEpochs[memberId] = nil
     }
 
     // MARK: Timeouts

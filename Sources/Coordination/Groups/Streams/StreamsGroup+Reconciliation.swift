@@ -18,11 +18,15 @@ extension StreamsGroup {
     mutating func reconcile(
         _ memberId: String, reportedEpoch: Int32, owned: Tasks?, context: GroupContext, result: inout GroupResult
     ) -> Bool {
+        let isJoining = reportedEpoch == ConsumerGroupMember.joinEpoch
+        // A heartbeat that was delayed on an abandoned connection omits the tasks that the member has opened since.
+        if !isJoining, let highest = reportedEpochs[memberId], reportedEpoch < highest { return false }
+        reportedEpochs[memberId] = reportedEpoch
         guard let member = members[memberId], !member.isReconciled(to: targetEpoch) else { return false }
         if member.state == .unrevoked, StreamsGroup.hasYetToRevoke(member, reporting: owned) { return false }
         var next = nextStep(of: member, owned: owned)
         // The member repeats its epoch until a response arrives, however many are lost.
-        if reportedEpoch != ConsumerGroupMember.joinEpoch { next.previousEpoch = reportedEpoch }
+        if !isJoining { next.previousEpoch = reportedEpoch }
         guard next != member else { return false }
         emit(.memberCurrent(memberId, next.currentAssignmentRecord), result: &result)
         if next.state == .unrevoked {

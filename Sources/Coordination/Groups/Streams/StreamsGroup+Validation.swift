@@ -134,8 +134,8 @@ extension StreamsGroup {
         return member
     }
 
-    /// Validates a request's member epoch. The previous epoch is accepted, because the member may have missed
-    /// responses, but only if it reports no task that it has already released.
+    /// Validates a request's member epoch. Any epoch since the previous one is accepted, because the member may have
+    /// missed responses, but only if it reports no task that it has already released.
     private static func checkEpoch(_ epoch: Int32, of member: StreamsMember, owned: Tasks?) throws(GroupError) {
         guard member.state != .unknown || owned?.isEmpty == true else {
             throw GroupError(
@@ -145,7 +145,7 @@ extension StreamsGroup {
         }
         if epoch == member.epoch { return }
         let ownsReported = owned?.allSatisfy { task, role in member.mayHave(task, as: role) } ?? false
-        guard epoch < member.epoch, epoch == member.previousEpoch, ownsReported else {
+        guard epoch < member.epoch, epoch >= member.previousEpoch, ownsReported else {
             throw .fencedEpoch(epoch, known: member.epoch, of: "streams")
         }
     }

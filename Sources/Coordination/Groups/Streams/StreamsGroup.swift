@@ -55,6 +55,8 @@ package struct StreamsGroup: Sendable {
     /// Bumped when the tasks served by any endpoint change.
     var endpointEpoch: Int32 = 0
     var taskOffsets: SharedDictionary<String, TaskOffsets> = [:]
+    /// The highest epoch that each member has reported since it joined.
+    var reportedEpochs: SharedDictionary<String, Int32> = [:]
     var history = GroupHistory()
     /// Whether an operator had paused the group (`martlet.paused.until.ms`) at the last check.
     var isPaused = false

@@ -63,6 +63,23 @@ import Testing
         #expect(try report("a", 2, active).errorCode == .unknownMemberId)
     }
 
+    @Test func `a delayed heartbeat does not invalidate the epoch that its retry received`() throws {
+        #expect(try report("a", 2, active).memberEpoch == 3)
+        try coordinator.send(Heartbeat("b", -1))
+        #expect(try report("a", 2, active).memberEpoch == 4)
+        #expect(try report("a", 3, active).memberEpoch == 4)
+    }
+
+    @Test func `a delayed heartbeat does not release a task that the member has opened since`() throws {
+        try coordinator.send(Heartbeat("a", -1))
+        #expect(try report("b", 3, [:]).tasks == active)
+        #expect(try report("b", 4, active).errorCode == .none)
+        pause()
+        #expect(try report("b", 3, [:]).memberEpoch == 4)
+        #expect(coordinator.commit(5, member: "b", generation: 4) == .none)
+        #expect(try report("b", 4, active).tasks == [:])
+    }
+
     @Test func `a member that opens a task after its revocation cannot commit for it`() throws {
         // The member has received the task, but reports none because it has yet to open it.
         pause()
