@@ -135,6 +135,39 @@ def test_records_without_a_response_are_unconfirmed_instead_of_not_stored(make_b
     proxy.close()
 
 
+def test_records_whose_retry_is_rejected_are_unconfirmed(make_broker):
+    proxy = LossyProxy(0, seed=0, loss=1)
+    proxy.target = make_broker(f"advertised.listeners=PLAINTEXT://127.0.0.1:{proxy.port}").port
+    address = f"127.0.0.1:{proxy.port}"
+    run_martlet("topic", "create", "t", "-p", 1, "-b", address)
+    with subprocess.Popen([BINARY, "produce", "t", "-b", address], stdin=subprocess.PIPE, stderr=subprocess.PIPE) as producer:
+        producer.stdin.write((b"x" * 1500 + b"\n") * 2)
+        producer.stdin.close()
+        until(lambda: proxy.dropped)
+        run_martlet("topic", "set", "t", "max.message.bytes=1000", "-b", address)
+        # The second attempt from now starts after the change.
+        dropped = proxy.dropped
+        until(lambda: proxy.dropped > dropped + 1)
+        proxy.loss = 0
+        errors = producer.stderr.read().decode()
+    assert "0 records stored, 2 unconfirmed" in errors and "MESSAGE_TOO_LARGE" in errors, errors
+    proxy.close()
+
+
+def test_produce_without_acks_fails_if_the_broker_stops_reading(martlet, broker):
+    martlet("topic", "create", "t", "-p", 1)
+    with subprocess.Popen([BINARY, "produce", "t", "--acks", "0", "--timeout", "5s", "-b", broker.address],
+                          stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as producer:
+        print("a", file=producer.stdin, flush=True)
+        until(lambda: records(martlet, "t"))
+        pause(broker.process)
+        try:
+            errors = producer.communicate("b\n", timeout=60)[1]
+        finally:
+            resume_process(broker.process)
+    assert producer.returncode == 5 and "2 unconfirmed" in errors, errors
+
+
 def test_resume_point_after_a_transaction_is_not_inside_a_json_object(martlet):
     objects = b'{\n  "value": "a"\n}\n' * 3 + b"invalid\n"
     options = ["--input", "json", "--transactional-id", "x", "--commit-every", 2]

@@ -191,10 +191,11 @@ final class ProduceFeeder: Sendable {
     }
 
     private func record(_ failure: FailedRecords) {
+        let mayBeStored = confinedProducer.value.mayHaveStoredFailedRecords
         condition.withLock {
             state.withLock { state in
                 state.summary.failed += failure.count
-                if state.committed == nil, failure.error.mayFollowWrite { state.summary.failureOutcome = .unconfirmed }
+                if state.committed == nil, mayBeStored { state.summary.failureOutcome = .unconfirmed }
                 if state.summary.error == nil || failure.firstTag ?? .max < state.summary.firstFailed ?? .max {
                     state.summary.error = failure.error
                     state.summary.errorTag = failure.firstTag
@@ -209,7 +210,10 @@ final class ProduceFeeder: Sendable {
         guard state.withLock({ $0.queuedBlocks.isEmpty }) else {
             return confinedProducer.value.whenCapacityAvailable { self.session.loop.post { self.flush(completion) } }
         }
-        confinedProducer.value.flush(completion)
+        confinedProducer.value.flush { [self] in
+            if let error = confinedProducer.value.flushError { state.withLock { $0.summary.recordFailedFlush(error) } }
+            completion()
+        }
     }
 }
 
@@ -281,10 +285,5 @@ extension ClientError {
         case .refused(let code, _): code.isRetriable
         default: false
         }
-    }
-
-    /// Whether a broker may have stored the record in spite of this error.
-    fileprivate var mayFollowWrite: Bool {
-        if case .channel = self { true } else { isExpiry }
     }
 }

@@ -8,7 +8,7 @@ struct ProduceSummary: Sendable {
     /// The state of the failed records, as the summary prints it.
     enum FailureOutcome: String {
         case notStored = "not stored"
-        /// Outside a transaction, a broker may have stored some of the records without responding in time.
+        /// Outside a transaction, a broker may have stored some of the records although no response said so.
         case unconfirmed
         /// The commit of their transaction was not confirmed, so either all or none are stored.
         case possiblyCommitted = "possibly stored"
@@ -29,4 +29,13 @@ struct ProduceSummary: Sendable {
     var reportError: FileError?
 
     var stored: Int { read - failed }
+
+    /// With acks=0, only the final flush confirms that the brokers have received any record.
+    mutating func recordFailedFlush(_ error: ClientError) {
+        self.error = error
+        errorTag = nil
+        firstFailed = nil
+        failed = read
+        failureOutcome = .unconfirmed
+    }
 }

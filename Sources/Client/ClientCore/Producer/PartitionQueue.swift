@@ -21,6 +21,8 @@ final class ClosedBatch {
     let number: Int
     let deadline: Instant
     var attempts = 0
+    /// Whether an attempt ended without showing if the broker stored the batch.
+    var mayBeStored = false
     /// The `ProducerIdentity` generation in which the sequence number was assigned. Nil before the first send.
     var sequenceGeneration: Int?
 

@@ -205,6 +205,7 @@ extension Producer {
         }
         for (queue, batch) in batches {
             guard let item = items[queue.partition] else {
+                batch.mayBeStored = true
                 requeue(batch, queue: queue, reason: .other("the broker's response is missing \(queue.partition)"))
                 continue
             }
@@ -223,6 +224,7 @@ extension Producer {
                 batch, queue: queue, baseOffset: Offset(item.baseOffset),
                 logAppendTime: Timestamp(milliseconds: item.logAppendTimeMs))
         }
+        if code.mayFollowAppend { batch.mayBeStored = true }
         let waitsForEarlier =
             code == .outOfOrderSequenceNumber && batch.sequenceGeneration != nil
             && (queue.backoffFailures > 0 || identity.hasSequenceGap)
@@ -259,6 +261,7 @@ extension Producer {
     }
 
     private func handleFailure(_ batch: ClosedBatch, queue: PartitionQueue, error: ChannelError) {
+        if error.mayFollowSend { batch.mayBeStored = true }
         guard error.isRetriable else {
             queue.inFlight -= 1
             if batch.sequenceGeneration != nil { identity.recordGap() }
@@ -303,7 +306,25 @@ extension Producer {
     }
 
     func fail(_ batch: ClosedBatch, queue: PartitionQueue, error: ClientError) {
+        if batch.mayBeStored { mayHaveStoredFailedRecords = true }
         report(error, of: queue.partition, count: batch.recordCount, callbacks: batch.callbacks, tags: batch.tags)
         releaseMemory(batch.reservedBytes) {}
+    }
+}
+
+extension ErrorCode {
+    /// Whether a leader may return this error for a batch that stays in the log.
+    fileprivate var mayFollowAppend: Bool {
+        self == .unknownServerError || isRetriable && self != .notEnoughReplicas
+    }
+}
+
+extension ChannelError {
+    /// Whether the peer may have received the request.
+    fileprivate var mayFollowSend: Bool {
+        switch self {
+        case .unreachable, .unsupported, .full: false
+        case .closed, .unanswered, .timedOut, .malformed, .responseTooLarge: true
+        }
     }
 }

@@ -44,6 +44,10 @@ package final class Producer {
     var bufferLimit: BufferLimit
     /// Called for failed records without a handler of their own.
     package var onFailure: ((FailedRecords) -> Void)?
+    /// Whether a record that was reported as failed may be in the log, for example because its response was lost.
+    package internal(set) var mayHaveStoredFailedRecords = false
+    /// With acks=0, set when a flush times out before a broker has read the records that were reported as sent.
+    package private(set) var flushError: ClientError?
     var topics: [String: Topic] = [:]
     /// Partitions with undelivered records, in the order they became nonempty.
     var active: [PartitionQueue] = []
@@ -282,7 +286,10 @@ package final class Producer {
         var remaining = channels.count
         guard remaining > 0 else { return completion() }
         for channel in channels {
-            channel.send(client.pingRequest, timeout: settings.deliveryTimeout) { _ in
+            channel.send(client.pingRequest, timeout: settings.deliveryTimeout) { [self] result in
+                if case .failure(.timedOut(let address, _)) = result {
+                    flushError = .timedOut("delivery to \(address)", last: nil)
+                }
                 remaining -= 1
                 if remaining == 0 { completion() }
             }
