@@ -51,8 +51,12 @@ extension StreamsGroup {
         let (problem, topics) = topicProblem(for: client, context: context)
         let statuses = statuses(
             of: member, delay: delay, problem: problem, version: client.version, settings: context.settings.streams)
-        // Resend the assignment if the reported tasks differ from it, because the member may have missed a response.
-        let sendsTasks = hasNewTasks || isJoining || owned != nil && owned != members[member.id]?.assigned
+        // Resend the assignment until the member reports it. A member cannot tell that it has missed the response to a
+        // delayed heartbeat, whereas it repeats an unanswered join.
+        if hasNewTasks || owned != nil {
+            awaitsAcknowledgement[member.id] = !isJoining && owned != members[member.id]?.assigned
+        }
+        let sendsTasks = hasNewTasks || isJoining || awaitsAcknowledgement[member.id] == true
         var response = response(
             to: member.id, statuses: statuses, sendsTasks: sendsTasks, settings: context.settings.streams)
         if changesEndpoints || request.endpointInformationEpoch != endpointEpoch {

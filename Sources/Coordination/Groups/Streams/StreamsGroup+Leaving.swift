@@ -76,7 +76,7 @@ extension StreamsGroup {
         if members.values.allSatisfy({ $0.epoch == ConsumerGroupMember.staticLeaveEpoch }) { shutdownRequester = nil }
     }
 
-    /// Writes the tombstones of a member, and forgets its reported task offsets and epoch.
+    /// Writes the tombstones of a member, and drops its in-memory state.
     mutating func emitRemoval(of memberId: String, result: inout GroupResult) {
         for record in [
             StreamsRecord.memberCurrent(memberId, nil), .memberTarget(memberId, nil), .member(memberId, nil),
@@ -85,6 +85,7 @@ extension StreamsGroup {
         }
         taskOffsets[memberId] = nil
         reportedEpochs[memberId] = nil
+        awaitsAcknowledgement[memberId] = nil
     }
 
     // MARK: Timeouts

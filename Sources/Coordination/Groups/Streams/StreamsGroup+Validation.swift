@@ -145,7 +145,9 @@ extension StreamsGroup {
         }
         if epoch == member.epoch { return }
         let ownsReported = owned?.allSatisfy { task, role in member.mayHave(task, as: role) } ?? false
-        guard epoch < member.epoch, epoch >= member.previousEpoch, ownsReported else {
+        // If the member has just joined, an older epoch belongs to its earlier membership.
+        let oldest = member.previousEpoch == ConsumerGroupMember.joinEpoch ? member.epoch : member.previousEpoch
+        guard epoch < member.epoch, epoch >= oldest, ownsReported else {
             throw .fencedEpoch(epoch, known: member.epoch, of: "streams")
         }
     }

@@ -3,9 +3,8 @@
 import KafkaProtocol
 
 enum StreamsDifference: CaseIterable {
-    /// Martlet resends the assignment to a member whose reported tasks differ from it. Kafka sends tasks only once, so
-    /// a member whose response was lost does not run them until the next rebalance. The Java client ignores a repeated
-    /// assignment.
+    /// Martlet resends the assignment until the member reports it. Kafka sends tasks only once, so a member whose
+    /// response was lost does not run them until the next rebalance. The Java client ignores a repeated assignment.
     case tasksAgain
     /// Martlet sorts the names of missing topics. Kafka lists them in hash table order.
     case orderOfNames
@@ -32,7 +31,7 @@ enum StreamsDifference: CaseIterable {
     /// The exchanges with this difference.
     var exchanges: [String] {
         switch self {
-        case .tasksAgain: ["88v1-160", "88v1-172", "88v1-358", "88v1-359", "88v1-360"]
+        case .tasksAgain: ["88v1-160", "88v1-172", "88v1-181", "88v1-358", "88v1-359", "88v1-360"]
         case .orderOfNames: ["88v1-111", "88v1-112", "88v1-234", "88v1-235"]
         case .existingTopics: ["88v1-264"]
         case .partitionsAfterLoad: ["89v1-21"]

@@ -159,7 +159,9 @@ import Testing
         }
         coordinator.changeImage { ConsumerHarness.addPartition($0.topicIds["t"] ?? .zero, 2, to: &$0) }
         #expect(!lease.recordHeartbeat(at: coordinator.now))
-        #expect(try coordinator.send(Heartbeat("a", 2)).response.tasks?.count == 3)
+        let tasks = try coordinator.send(Heartbeat("a", 2)).response.tasks
+        #expect(tasks?.count == 3)
+        try coordinator.send(Heartbeat("a", 3, owned: tasks))
         lease = try #require(try coordinator.send(Heartbeat("a", 3)).lease)
         var fatal = Heartbeat("a", 3)
         fatal.shutdownApplication = true

@@ -80,6 +80,20 @@ import Testing
         #expect(try report("b", 4, active).tasks == [:])
     }
 
+    @Test func `a heartbeat from before a member's removal is fenced after it has rejoined`() throws {
+        try coordinator.send(Heartbeat("a", -1))
+        #expect(try join("a").memberEpoch == 5)
+        #expect(try report("a", 2, [:]).errorCode == .fencedMemberEpoch)
+    }
+
+    @Test func `a new assignment is repeated until the member reports it`() throws {
+        try coordinator.send(Heartbeat("a", -1))
+        #expect(try report("b", 3, standby).tasks == active)
+        for _ in 0..<2 { #expect(try coordinator.send(Heartbeat("b", 4)).response.tasks == active) }
+        #expect(try report("b", 4, active).tasks == nil)
+        #expect(try coordinator.send(Heartbeat("b", 4)).response.tasks == nil)
+    }
+
     @Test func `a member that opens a task after its revocation cannot commit for it`() throws {
         // The member has received the task, but reports none because it has yet to open it.
         pause()
