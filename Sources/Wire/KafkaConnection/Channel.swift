@@ -41,6 +41,8 @@ package final class Channel: TransportHandler {
     /// to version negotiation even without it, so readiness alone does not prove access.
     package var onFirstResponse: (() -> Void)?
     package private(set) var hasResponse = false
+    /// Why the channel closed; nil while it is open.
+    package private(set) var closeError: ChannelError?
     /// Called once, when the channel has closed, before its requests fail.
     package var onClose: ((ChannelError) -> Void)?
     let network: any Network
@@ -278,6 +280,7 @@ package final class Channel: TransportHandler {
     func terminate(_ error: ChannelError) {
         guard state != .closed else { return }
         state = .closed
+        closeError = error
         timer.cancel()
         if let setupTimer { loop.cancel(setupTimer) }
         setupTimer = nil

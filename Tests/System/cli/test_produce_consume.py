@@ -154,17 +154,23 @@ def test_records_whose_retry_is_rejected_are_unconfirmed(make_broker):
     proxy.close()
 
 
-def test_produce_without_acks_fails_if_the_broker_stops_reading(martlet, broker):
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_produce_without_acks_fails_if_the_broker_stops_reading(martlet, broker, is_killed):
     martlet("topic", "create", "t", "-p", 1)
-    with subprocess.Popen([BINARY, "produce", "t", "--acks", "0", "--timeout", "5s", "-b", broker.address],
-                          stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as producer:
+    with subprocess.Popen([BINARY, "produce", "t", "--acks", "0", "--timeout", "5s", "--json", "-b", broker.address],
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as producer:
         print("a", file=producer.stdin, flush=True)
         until(lambda: records(martlet, "t"))
         pause(broker.process)
         try:
-            errors = producer.communicate("b\n", timeout=60)[1]
+            print("b", file=producer.stdin, flush=True)
+            assert [json.loads(producer.stdout.readline())["line"] for _ in range(2)] == [1, 2]
+            if is_killed:
+                broker.kill()
+            errors = producer.communicate(timeout=60)[1]
         finally:
-            resume_process(broker.process)
+            if not is_killed:
+                resume_process(broker.process)
     assert producer.returncode == 5 and "2 unconfirmed" in errors, errors
 
 

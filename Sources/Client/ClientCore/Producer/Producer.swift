@@ -46,7 +46,7 @@ package final class Producer {
     package var onFailure: ((FailedRecords) -> Void)?
     /// Whether a record that was reported as failed may be in the log, for example because its response was lost.
     package internal(set) var mayHaveStoredFailedRecords = false
-    /// With acks=0, set when a flush times out before a broker has read the records that were reported as sent.
+    /// With acks=0, set when a flush times out or finds a broken connection, so that sent records may be lost.
     package private(set) var flushError: ClientError?
     var topics: [String: Topic] = [:]
     /// Partitions with undelivered records, in the order they became nonempty.
@@ -282,17 +282,24 @@ package final class Producer {
     /// With acks=0, a record completes while it may still be in the connection's send queue, which is discarded if the
     /// process exits. A broker handles requests in order, so a response proves that it has received the earlier ones.
     private func awaitUnconfirmedWrites(_ completion: @escaping () -> Void) {
-        let channels = unconfirmedWrites.sorted { $0.key < $1.key }.map(\.value).filter { $0.state != .closed }
+        let channels = unconfirmedWrites.sorted { $0.key < $1.key }.map(\.value)
         var remaining = channels.count
         guard remaining > 0 else { return completion() }
         for channel in channels {
             channel.send(client.pingRequest, timeout: settings.deliveryTimeout) { [self] result in
-                if case .failure(.timedOut(let address, _)) = result {
-                    flushError = .timedOut("delivery to \(address)", last: nil)
-                }
+                if case .failure(let error) = result { recordFlushFailure(channel.closeError ?? error) }
                 remaining -= 1
                 if remaining == 0 { completion() }
             }
+        }
+    }
+
+    private func recordFlushFailure(_ error: ChannelError) {
+        switch error {
+        case .timedOut(let address, _): flushError = .timedOut("delivery to \(address)", last: nil)
+        case .closed(_, .failed): flushError = .channel(error)
+        // Brokers close idle connections gracefully, and a connection that never opened has carried no records.
+        default: break
         }
     }
 
