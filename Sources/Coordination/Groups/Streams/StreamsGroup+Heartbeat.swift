@@ -52,9 +52,10 @@ extension StreamsGroup {
         let statuses = statuses(
             of: member, delay: delay, problem: problem, version: client.version, settings: context.settings.streams)
         // Resend the assignment until the member reports it. A member cannot tell that it has missed the response to a
-        // delayed heartbeat, whereas it repeats an unanswered join.
+        // delayed request whose retry succeeded, whereas it repeats an unanswered first join.
+        let isNewMember = before.epoch == ConsumerGroupMember.joinEpoch
         if hasNewTasks || owned != nil {
-            awaitsAcknowledgement[member.id] = !isJoining && owned != members[member.id]?.assigned
+            awaitsAcknowledgement[member.id] = !isNewMember && owned != members[member.id]?.assigned
         }
         let sendsTasks = hasNewTasks || isJoining || awaitsAcknowledgement[member.id] == true
         var response = response(

@@ -94,6 +94,13 @@ import Testing
         #expect(try coordinator.send(Heartbeat("b", 4)).response.tasks == nil)
     }
 
+    @Test func `an assignment that a delayed join received is repeated`() throws {
+        try coordinator.send(Heartbeat("a", -1))
+        #expect(try join("b").tasks == active)
+        #expect(try coordinator.send(Heartbeat("b", 4)).response.tasks == active)
+        #expect(try report("b", 4, active).tasks == nil)
+    }
+
     @Test func `a member that opens a task after its revocation cannot commit for it`() throws {
         // The member has received the task, but reports none because it has yet to open it.
         pause()
