@@ -7,7 +7,8 @@ import subprocess
 import pytest
 from command_line import run_martlet
 from harness import BINARY, pause, resume_process, until
-from lossy_proxy import END_TXN, LossyProxy
+from lossy_proxy import END_TXN, PRODUCE, LossyProxy
+from rewriting_proxy import RewritingProxy
 
 
 @pytest.fixture
@@ -151,6 +152,25 @@ def test_records_whose_retry_is_rejected_are_unconfirmed(make_broker):
         proxy.loss = 0
         errors = producer.stderr.read().decode()
     assert "0 records stored, 2 unconfirmed" in errors and "MESSAGE_TOO_LARGE" in errors, errors
+    proxy.close()
+
+
+@pytest.mark.parametrize("bootstraps_from_proxy", [False, True])
+def test_produce_without_acks_fails_if_the_connection_closes_during_the_flush(make_broker, bootstraps_from_proxy):
+    proxy = RewritingProxy(0)
+    broker = make_broker(f"advertised.listeners=PLAINTEXT://{proxy.address}")
+    proxy.target = broker.port
+    run_martlet("topic", "create", "t", "-p", 1, "-b", proxy.address)
+    keys = []
+
+    def close_after_produce(request):
+        keys.append(request.key)
+        return PRODUCE not in keys[:-1]
+
+    proxy.on_request = close_after_produce
+    address = proxy.address if bootstraps_from_proxy else f"127.0.0.1:{broker.port}"
+    errors = run_martlet("produce", "t", "--acks", 0, "-b", address, input="a\n", code=5).stderr
+    assert "1 unconfirmed" in errors and "authentication" not in errors, errors
     proxy.close()
 
 

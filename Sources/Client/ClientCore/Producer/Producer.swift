@@ -286,20 +286,26 @@ package final class Producer {
         var remaining = channels.count
         guard remaining > 0 else { return completion() }
         for channel in channels {
+            let wasOpen = channel.state == .ready
             channel.send(client.pingRequest, timeout: settings.deliveryTimeout) { [self] result in
-                if case .failure(let error) = result { recordFlushFailure(channel.closeError ?? error) }
+                if case .failure(let error) = result {
+                    recordFlushFailure(channel.closeError ?? error, wasOpen: wasOpen)
+                }
                 remaining -= 1
                 if remaining == 0 { completion() }
             }
         }
     }
 
-    private func recordFlushFailure(_ error: ChannelError) {
+    /// `wasOpen` tells whether the connection was open when the flush began.
+    private func recordFlushFailure(_ error: ChannelError, wasOpen: Bool) {
         switch error {
         case .timedOut(let address, _): flushError = .timedOut("delivery to \(address)", last: nil)
         case .closed(_, .failed): flushError = .channel(error)
+        // `unanswered` would suggest an authentication problem, but acks=0 requests never have responses.
+        case .unanswered(let address, _) where wasOpen: flushError = .channel(.closed(address, .endOfStream))
         // Brokers close idle connections gracefully, and a connection that never opened has carried no records.
-        default: break
+        default: if wasOpen { flushError = .channel(error) }
         }
     }
 
