@@ -57,7 +57,9 @@ extension StreamsGroup {
         if hasNewTasks || owned != nil {
             awaitsAcknowledgement[member.id] = !isNewMember && owned != members[member.id]?.assigned
         }
-        let sendsTasks = hasNewTasks || isJoining || awaitsAcknowledgement[member.id] == true
+        let sendsTasks = hasNewTasks || isJoining || awaitsAcknowledgement[member.id] != false
+        // A new coordinator sends the assignment only once, because a member that has it will not report it again.
+        if awaitsAcknowledgement[member.id] == nil { awaitsAcknowledgement[member.id] = false }
         var response = response(
             to: member.id, statuses: statuses, sendsTasks: sendsTasks, settings: context.settings.streams)
         if changesEndpoints || request.endpointInformationEpoch != endpointEpoch {

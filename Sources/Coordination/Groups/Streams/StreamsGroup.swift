@@ -57,7 +57,7 @@ package struct StreamsGroup: Sendable {
     var taskOffsets: SharedDictionary<String, TaskOffsets> = [:]
     /// The highest epoch that each member has reported since it joined.
     var reportedEpochs: SharedDictionary<String, Int32> = [:]
-    /// Whether each member has yet to report its latest assignment.
+    /// Whether each member has yet to report its latest assignment. Unknown after the group is loaded.
     var awaitsAcknowledgement: SharedDictionary<String, Bool> = [:]
     var history = GroupHistory()
     /// Whether an operator had paused the group (`martlet.paused.until.ms`) at the last check.

@@ -123,8 +123,8 @@ import Testing
             let response = try coordinator.send(request, by: coordinator.client(1, "crafted")).response
             return "\(response.errorCode.rawValue) \(response.memberEpoch) \(response.tasks?.text ?? "-")"
         }
-        // The topic metadata hash matches Kafka's, so the epoch does not change.
-        #expect(try heartbeat("c", 5) == "0 5 -")
+        // The topic metadata hash matches Kafka's, so the epoch does not change. The empty assignment is resent.
+        #expect(try heartbeat("c", 5) == "0 5 nothing")
         #expect(
             try heartbeat("a", 3, owned: [TaskId("0", partition: 0): .active, TaskId("1", partition: 0): .active])
                 == "0 5 0_0 1_0")

@@ -101,6 +101,14 @@ import Testing
         #expect(try report("b", 4, active).tasks == nil)
     }
 
+    @Test func `a new coordinator repeats the assignment once`() throws {
+        try coordinator.send(Heartbeat("a", -1))
+        #expect(try report("b", 3, standby).tasks == active)
+        let successor = coordinator.reloaded()
+        #expect(try successor.send(Heartbeat("b", 4)).response.tasks == active)
+        #expect(try successor.send(Heartbeat("b", 4)).response.tasks == nil)
+    }
+
     @Test func `a member that opens a task after its revocation cannot commit for it`() throws {
         // The member has received the task, but reports none because it has yet to open it.
         pause()
