@@ -175,18 +175,9 @@ package struct QuorumScenario {
             }
         case .response(let response, let entries, let voters, let to, let incarnation, let id):
             guard completed.insert(UInt64(to) << 48 | UInt64(incarnation) << 32 | id).inserted else { return }
-            var violation: String?
             step(to, incarnation: incarnation, entries: entries, voters: voters) { quorum, now in
-                // Martlet's followers ignore a lower high watermark, but Apache Kafka's crash.
-                if case .entries(_, let sent) = response.body, response.epoch == quorum.state.epoch, sent >= .zero,
-                    sent < quorum.highWatermark
-                {
-                    violation =
-                        "the leader moved the high watermark of replica \(to) from \(quorum.highWatermark) back to \(sent)"
-                }
-                return quorum.receive(response, to: id, now: now)
+                quorum.receive(response, to: id, now: now)
             }
-            if let violation { recordViolation(violation) }
         case .timeout(let index, let incarnation, let id):
             guard completed.insert(UInt64(index) << 48 | UInt64(incarnation) << 32 | id).inserted else { return }
             step(index, incarnation: incarnation) { quorum, now in quorum.requestFailed(id, now: now) }
@@ -446,6 +437,13 @@ package struct QuorumScenario {
         guard let pending = pending.removeValue(forKey: token), isConnected(pending.by, to: pending.from),
             !chance(faults.lossPercent)
         else { return }
+        // Martlet's followers ignore a lower high watermark, but Apache Kafka's crash. This is checked on sending,
+        // because a later response may overtake the response to an abandoned fetch, which both ignore.
+        if case .entries(_, let sent) = response.body, let follower = replicas[pending.from].quorum,
+            response.epoch == follower.state.epoch, sent >= .zero, sent < follower.highWatermark
+        {
+            recordViolation("replica \(pending.from) was sent high watermark \(sent) after \(follower.highWatermark)")
+        }
         after(
             randomDelay(faults.maxDelay),
             event: .response(
