@@ -58,11 +58,13 @@ extension GroupCoordinator {
     }
 
     /// Handles one group of a DeleteGroups request. If a share group still has share-partition state, the reply lists
-    /// those partitions, and the caller retries after deleting their state.
-    package mutating func deleteGroup(_ groupId: String, token: ReplyToken<GroupDeletion>, moment: Moment)
-        -> GroupResult
-    {
+    /// those partitions, and the caller retries after deleting their state. If a member has created new state by the
+    /// last attempt, the group keeps it and the request fails.
+    package mutating func deleteGroup(
+        _ groupId: String, isLastAttempt: Bool = false, token: ReplyToken<GroupDeletion>, moment: Moment
+    ) -> GroupResult {
         if let group = shareGroups[groupId], group.isEmpty, !group.partitions.isEmpty {
+            guard !isLastAttempt else { return .responding(token, reply: .finished(.nonEmptyGroup)) }
             return beginShareDeletion(groupId, topics: nil, token: token, moment: moment)
         }
         guard !hasExternalMembers(groupId, moment: moment) else {

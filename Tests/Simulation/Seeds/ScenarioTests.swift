@@ -38,6 +38,10 @@ import Testing
         Self.expectNoViolations(try Self.scenario("share-groups"), seeds: [4_033_429_156])
     }
 
+    @Test func `a refused share group deletion keeps the offsets that a member created meanwhile`() throws {
+        Self.expectNoViolations(try Self.scenario("share-groups"), seeds: [1_999_607_210])
+    }
+
     @Test(arguments: TestLevel.seeds(standard: 1, full: 10, from: 0))
     func `the share group scenario exercises offset resets`(block: UInt64) {
         let seeds = block * 40 + 1...block * 40 + 40

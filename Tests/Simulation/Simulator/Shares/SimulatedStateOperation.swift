@@ -176,7 +176,9 @@ extension ShareGroupScenario {
                 ShareGroupScenario.group, topics: all, succeeded: topics, token: token, moment: moment)
         }
         guard work.endsGroup, failed.isEmpty else { return }
-        _ = decide { core, token, moment in core.deleteGroup(ShareGroupScenario.group, token: token, moment: moment) }
+        _ = decide { core, token, moment in
+            core.deleteGroup(ShareGroupScenario.group, isLastAttempt: true, token: token, moment: moment)
+        }
     }
 }
 

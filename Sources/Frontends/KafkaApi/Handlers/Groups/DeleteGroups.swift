@@ -27,12 +27,11 @@ enum DeleteGroupsHandler {
         _ groupId: String, call: Call, isLastAttempt: Bool = false, add: @escaping (Result) -> Void
     ) {
         call.shard.groups.submit(groupId) { coordinator, token, moment in
-            coordinator.deleteGroup(groupId, token: token, moment: moment)
+            coordinator.deleteGroup(groupId, isLastAttempt: isLastAttempt, token: token, moment: moment)
         } completion: { outcome in
             switch outcome {
             case .success(.finished(let code)): add(Result(refusing: groupId, code))
             case .success(.needsStateDeletion(let partitions)):
-                guard !isLastAttempt else { return add(Result(refusing: groupId, .nonEmptyGroup)) }
                 call.startRemoteTime()
                 call.shard.shares.initializer.delete(partitions, of: groupId) { codes in
                     if let code = codes.values.first(where: \.isError) { return add(Result(refusing: groupId, code)) }
