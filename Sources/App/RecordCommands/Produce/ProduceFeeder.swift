@@ -1,5 +1,5 @@
-// Passes blocks of records from the main thread of `martlet produce` to the producer on the event loop, and counts the
-// results. A tag is a record's sequence number in the input.
+// Passes blocks of records from the main thread of `martlet produce` to the producer on the event loop. A tag is a
+// record's sequence number in the input.
 //
 // Memory is bounded: at most `maxBlocks` blocks are queued, and the loop forwards one only when the producer has buffer
 // capacity. A signal stops reading but not sending, and the summary shows where to resume. In transactional mode, a
@@ -25,13 +25,9 @@ final class ProduceFeeder: Sendable {
         var isCommitting = false
         /// The completion of a `stop` that waits for the commit in progress.
         var deferredStop: (@Sendable (ProduceSummary) -> Void)?
-        var summary = ProduceSummary()
-        /// The record count and last tag as of the latest commit. Nil if not transactional.
-        var committed: (read: Int, tag: Int)?
-        /// The number of records per transaction, or nil for a single transaction.
-        var commitEvery: Int?
+        var tally = ProduceTally()
 
-        var blocksReader: Bool { isStopped || (queuedBlocks.count >= ProduceFeeder.maxBlocks && summary.error == nil) }
+        var blocksReader: Bool { isStopped || (queuedBlocks.count >= ProduceFeeder.maxBlocks && !tally.hasFailed) }
     }
 
     private static let maxBlocks = 4
@@ -51,7 +47,7 @@ final class ProduceFeeder: Sendable {
         session.loop.post { [self] in confinedProducer.value.onFailure = { self.record($0) } }
     }
 
-    var hasFailed: Bool { state.withLock { $0.summary.error != nil } }
+    var hasFailed: Bool { state.withLock { $0.tally.hasFailed } }
 
     // MARK: Main thread
 
@@ -68,32 +64,22 @@ final class ProduceFeeder: Sendable {
         feedChunk(Array(rest), through: tag)
     }
 
-    /// How many more records fit in the open transaction, or nil if unlimited.
-    private var transactionCapacity: Int? {
-        state.withLock { state in
-            state.committed.flatMap { committed in state.commitEvery.map { $0 - (state.summary.read - committed.read) }
-            }
-        }
-    }
+    private var transactionCapacity: Int? { state.withLock { $0.tally.transactionCapacity } }
 
     /// Submits records that all belong to the same transaction.
     private func feedChunk(_ records: [ProducerRecord], through tag: Int) {
         // Records behind a failed transaction must not count as part of it.
-        if state.withLock({ $0.committed != nil && $0.summary.error != nil }) { return }
+        if state.withLock({ $0.tally.isTransactional && $0.tally.hasFailed }) { return }
         reportWriter.awaitCapacity()
         condition.withLock {
             while state.withLock({ $0.blocksReader }) { condition.wait() }
             state.withLock {
                 if !records.isEmpty { $0.queuedBlocks.append(records) }
-                $0.summary.read += records.count
-                $0.summary.lastTag = tag
+                $0.tally.recordRead(records.count, through: tag)
             }
         }
         if !records.isEmpty { session.loop.post { [self] in sendOldestBlock() } }
-        let isDue = state.withLock { state in
-            state.committed.map { state.summary.read - $0.read >= state.commitEvery ?? .max } ?? false
-        }
-        if isDue { endTransaction(shouldCommit: true) }
+        if let transactionCapacity, transactionCapacity <= 0 { endTransaction(shouldCommit: true) }
     }
 
     /// Waits until the signals that arrived before this call are handled.
@@ -108,7 +94,7 @@ final class ProduceFeeder: Sendable {
         // The input may have ended because a signal killed the upstream process.
         awaitPendingSignals()
         awaitResults()
-        if state.withLock({ $0.committed != nil }) { endTransaction(shouldCommit: isInputComplete) }
+        if state.withLock({ $0.tally.isTransactional }) { endTransaction(shouldCommit: isInputComplete) }
         changeUnlessStopped { $0.isFinishing = true }
         return session.loop.wait { [self] done in summarize(done) }
     }
@@ -139,9 +125,9 @@ final class ProduceFeeder: Sendable {
         // Only the result of a commit in progress tells whether its records are stored.
         guard isFirst, state.withLock({ $0.deferredStop == nil }) else { return isFirst }
         flush { [self] in
-            guard state.withLock({ $0.committed != nil }) else { return summarize(completion) }
+            guard state.withLock({ $0.tally.isTransactional }) else { return summarize(completion) }
             confinedProducer.value.abortTransaction(deadline: session.loop.now + session.timeout) { _ in
-                self.recordAbort(nil)
+                self.state.withLock { $0.tally.recordAbort(because: nil) }
                 self.summarize(completion)
             }
         }
@@ -150,7 +136,7 @@ final class ProduceFeeder: Sendable {
 
     /// Takes the summary now, and passes it to `completion` once all reports are written.
     private func summarize(_ completion: @escaping @Sendable (ProduceSummary) -> Void) {
-        let summary = state.withLock { $0.summary }
+        let summary = state.withLock { $0.tally.summary }
         reportWriter.flush { error in
             var summary = summary
             summary.reportError = error
@@ -163,7 +149,7 @@ final class ProduceFeeder: Sendable {
         let producer = confinedProducer.value
         guard !producer.isFull else { return producer.whenCapacityAvailable { self.sendOldestBlock() } }
         let records = state.withLock { $0.queuedBlocks[0] }
-        if let error = state.withLock({ $0.summary.error }), error.isExpiry {
+        if let error = state.withLock({ $0.tally.summary.error }), error.isExpiry {
             // These records would wait for another timeout, or be stored behind a gap.
             let partition = TopicPartition(topic, -1)
             record(
@@ -193,15 +179,7 @@ final class ProduceFeeder: Sendable {
     private func record(_ failure: FailedRecords) {
         let mayBeStored = confinedProducer.value.mayHaveStoredFailedRecords
         condition.withLock {
-            state.withLock { state in
-                state.summary.failed += failure.count
-                if state.committed == nil, mayBeStored { state.summary.failureOutcome = .unconfirmed }
-                if state.summary.error == nil || failure.firstTag ?? .max < state.summary.firstFailed ?? .max {
-                    state.summary.error = failure.error
-                    state.summary.errorTag = failure.firstTag
-                    state.summary.firstFailed = failure.firstTag
-                }
-            }
+            state.withLock { $0.tally.record(failure, mayBeStored: mayBeStored) }
             condition.wakeAll()
         }
     }
@@ -211,7 +189,7 @@ final class ProduceFeeder: Sendable {
             return confinedProducer.value.whenCapacityAvailable { self.session.loop.post { self.flush(completion) } }
         }
         confinedProducer.value.flush { [self] in
-            if let error = confinedProducer.value.flushError { state.withLock { $0.summary.recordFailedFlush(error) } }
+            if let error = confinedProducer.value.flushError { state.withLock { $0.tally.recordFailedFlush(error) } }
             completion()
         }
     }
@@ -224,10 +202,7 @@ extension ProduceFeeder {
     func beginTransactions(commitEvery: Int?) throws {
         let confinedProducer = confinedProducer
         try session.admin { confinedProducer.value.initTransactions(deadline: $0.deadline, completion: $1) }
-        state.withLock {
-            $0.committed = (0, 0)
-            $0.commitEvery = commitEvery
-        }
+        state.withLock { $0.tally.beginTransactions(commitEvery: commitEvery) }
     }
 
     /// Commits the open transaction. Aborts it if `shouldCommit` is false, if a record has failed, or if the commit
@@ -252,28 +227,16 @@ extension ProduceFeeder {
             let deadline = session.loop.now + producer.settings.deliveryTimeout
             producer.commitTransaction(deadline: deadline, completion: completion)
         }
-        guard case .failure(let error) = result else {
-            return state.withLock { $0.committed = ($0.summary.read, $0.summary.lastTag) }
-        }
+        guard case .failure(let error) = result else { return state.withLock { $0.tally.recordCommit() } }
         let mayBeCommitted: Bool = session.loop.wait { done in done(confinedProducer.value.mayBeCommitted) }
-        if mayBeCommitted { state.withLock { $0.summary.failureOutcome = .possiblyCommitted } }
+        if mayBeCommitted { state.withLock { $0.tally.recordUnconfirmedCommit() } }
         abort(because: error)
     }
 
     private func abort(because error: ClientError?) {
         let confinedProducer = confinedProducer
         _ = session.result { confinedProducer.value.abortTransaction(deadline: $0.deadline, completion: $1) }
-        recordAbort(error)
-    }
-
-    /// Counts all records since the last commit as failed.
-    private func recordAbort(_ error: ClientError?) {
-        state.withLock { state in
-            guard let committed = state.committed, state.summary.read > committed.read else { return }
-            state.summary.failed = state.summary.read - committed.read
-            state.summary.firstFailed = committed.tag + 1
-            state.summary.error = state.summary.error ?? error
-        }
+        state.withLock { $0.tally.recordAbort(because: error) }
     }
 }
 

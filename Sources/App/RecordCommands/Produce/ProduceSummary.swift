@@ -29,13 +29,4 @@ struct ProduceSummary: Sendable {
     var reportError: FileError?
 
     var stored: Int { read - failed }
-
-    /// With acks=0, only the final flush confirms that the brokers have received any record.
-    mutating func recordFailedFlush(_ error: ClientError) {
-        self.error = error
-        errorTag = nil
-        firstFailed = nil
-        failed = read
-        failureOutcome = .unconfirmed
-    }
 }
