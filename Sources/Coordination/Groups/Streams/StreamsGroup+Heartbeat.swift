@@ -51,15 +51,13 @@ extension StreamsGroup {
         let (problem, topics) = topicProblem(for: client, context: context)
         let statuses = statuses(
             of: member, delay: delay, problem: problem, version: client.version, settings: context.settings.streams)
-        // Resend the assignment until the member reports it. A member cannot tell that it has missed the response to a
-        // delayed request whose retry succeeded, whereas it repeats an unanswered first join.
-        let isNewMember = before.epoch == ConsumerGroupMember.joinEpoch
-        if hasNewTasks || owned != nil {
-            awaitsAcknowledgement[member.id] = !isNewMember && owned != members[member.id]?.assigned
+        let sendsTasks: Bool
+        if isJoining {
+            trackAssignment(afterJoinOf: before, hasNewTasks: hasNewTasks)
+            sendsTasks = true
+        } else {
+            sendsTasks = trackAssignment(of: member.id, owned: owned, hasNewTasks: hasNewTasks)
         }
-        let sendsTasks = hasNewTasks || isJoining || awaitsAcknowledgement[member.id] != false
-        // A new coordinator sends the assignment only once, because a member that has it will not report it again.
-        if awaitsAcknowledgement[member.id] == nil { awaitsAcknowledgement[member.id] = false }
         var response = response(
             to: member.id, statuses: statuses, sendsTasks: sendsTasks, settings: context.settings.streams)
         if changesEndpoints || request.endpointInformationEpoch != endpointEpoch {
@@ -89,6 +87,26 @@ extension StreamsGroup {
         emit(.member(member.id, member.metadata), result: &result)
         emitTarget(member.id, target: target, result: &result)
         emit(.memberCurrent(member.id, member.currentAssignmentRecord), result: &result)
+    }
+
+    /// A join always reports no tasks, so it acknowledges nothing. A new member repeats its join until it receives the
+    /// response, but the join of a known member may be a delayed request whose retry has succeeded.
+    private mutating func trackAssignment(afterJoinOf member: StreamsMember, hasNewTasks: Bool) {
+        if member.epoch == ConsumerGroupMember.joinEpoch {
+            awaitsAcknowledgement[member.id] = false
+        } else if hasNewTasks {
+            awaitsAcknowledgement[member.id] = true
+        }
+    }
+
+    /// Returns whether the response must carry the member's assignment. An assignment is resent until the member
+    /// reports it, because a member cannot tell that it has missed the response to a delayed request.
+    private mutating func trackAssignment(of memberId: String, owned: Tasks?, hasNewTasks: Bool) -> Bool {
+        if hasNewTasks || owned != nil { awaitsAcknowledgement[memberId] = owned != members[memberId]?.assigned }
+        if let isUnacknowledged = awaitsAcknowledgement[memberId] { return hasNewTasks || isUnacknowledged }
+        // A new coordinator sends the assignment only once, because a member that has it will not report it again.
+        awaitsAcknowledgement[memberId] = false
+        return true
     }
 
     /// Makes heartbeat responses tell all members to shut down, until they have all left.

@@ -31,7 +31,7 @@ enum StreamsDifference: CaseIterable {
     /// The exchanges with this difference.
     var exchanges: [String] {
         switch self {
-        case .tasksAgain: ["88v1-160", "88v1-172", "88v1-180", "88v1-181", "88v1-358", "88v1-359", "88v1-360"]
+        case .tasksAgain: ["88v1-160", "88v1-172", "88v1-181", "88v1-358", "88v1-359", "88v1-360"]
         case .orderOfNames: ["88v1-111", "88v1-112", "88v1-234", "88v1-235"]
         case .existingTopics: ["88v1-264"]
         case .partitionsAfterLoad: ["89v1-21"]

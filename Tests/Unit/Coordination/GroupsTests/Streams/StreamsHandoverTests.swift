@@ -101,6 +101,25 @@ import Testing
         #expect(try report("b", 4, active).tasks == nil)
     }
 
+    @Test func `a delayed join does not repeat an assignment that the member has reported`() throws {
+        #expect(try report("b", 3, standby).tasks == nil)
+        #expect(try join("b").tasks == standby)
+        #expect(try coordinator.send(Heartbeat("b", 3)).response.tasks == nil)
+    }
+
+    @Test func `a delayed join does not acknowledge an assignment`() throws {
+        try coordinator.send(Heartbeat("a", -1))
+        #expect(try report("b", 3, standby).tasks == active)
+        #expect(try join("b").tasks == active)
+        #expect(try coordinator.send(Heartbeat("b", 4)).response.tasks == active)
+    }
+
+    @Test func `an empty assignment that a delayed join received is repeated`() throws {
+        pause()
+        #expect(try join("b").tasks == [:])
+        #expect(try coordinator.send(Heartbeat("b", 4)).response.tasks == [:])
+    }
+
     @Test func `a new coordinator repeats the assignment once`() throws {
         try coordinator.send(Heartbeat("a", -1))
         #expect(try report("b", 3, standby).tasks == active)
