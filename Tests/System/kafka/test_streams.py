@@ -80,6 +80,27 @@ def test_cli_console_and_metrics_show_the_not_ready_reason_and_then_tasks(make_b
     assert "counts" not in martlet(broker.address, "group", "list").stdout
 
 
+def test_reset_rewinds_a_repartition_topic_only_if_it_is_named(make_broker):
+    def reset(*args):
+        result = martlet(broker.address, "group", "reset", "counts", *args, "--execute", "-o", "json")
+        return {row["topic"]: row["new"] for row in json.loads(result.stdout)["partitions"]}
+
+    broker = make_broker(*QUICK, *LONG_SESSIONS)
+    martlet(broker.address, "topic", "create", "words", "--partitions", "1")
+    member = StreamsMember(broker.address, "counts", word_count("counts"))
+    heartbeat_until([member], lambda: member.active)
+    assert member.send_heartbeat(-1) == 0
+    ends = {"words": 2, "counts-repartition": 2}
+    for topic in ends:
+        command_line.martlet(broker.address, "produce", topic, input="a\nb\n")
+    assert reset(*ends, "--to-latest") == reset("--to-current") == ends
+    assert "not rewinding repartition" in martlet(broker.address, "group", "reset", "counts", "--to-earliest").stderr
+    assert reset("--shift-by", "-1") == {"words": 1}
+    assert reset("--to-earliest") == {"words": 0}
+    assert reset("counts-repartition", "--to-earliest") == {"counts-repartition": 0}
+    assert reset("--to-latest") == ends
+
+
 def test_heartbeat_status_reports_partition_mismatch_and_topic_creation_failure(make_broker):
     broker = make_broker(*QUICK, *LONG_SESSIONS)
     martlet(broker.address, "topic", "create", "words", "--partitions", "3")

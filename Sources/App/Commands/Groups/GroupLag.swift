@@ -57,10 +57,12 @@ extension Session {
     }
 
     /// Returns the type of a group; nil if it does not exist.
-    func type(of coordinator: Confined<CoordinatorClient>) throws -> String? {
+    func type(of coordinator: Confined<CoordinatorClient>) throws -> String? { try existingGroup(coordinator)?.type }
+
+    func existingGroup(_ coordinator: Confined<CoordinatorClient>) throws -> DescribedGroup? {
         let found: Result<DescribedGroup, ClientError> = result { $0.describeGroup(coordinator.value, completion: $1) }
         if case .failure(.refused(.groupIdNotFound, _)) = found { return nil }
-        return try value(found).type
+        return try value(found)
     }
 
     func shareOffsets(_ coordinator: Confined<CoordinatorClient>) throws -> [ShareOffset] {

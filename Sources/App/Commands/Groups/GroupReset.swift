@@ -21,7 +21,8 @@ enum GroupReset {
             --execute applies them. The group must be empty, because active members would overwrite the offsets.
             --fence pauses an active group, waits for its members to revoke their partitions, resets the offsets
             and resumes the group. Members that do not revoke in time are removed so that they do not block the
-            others; they rejoin if they are still alive.
+            others; they rejoin if they are still alive. A streams group's repartition topics are rewound only if
+            you name them.
 
             With --group or --all-groups, all arguments are topics. With --from-file and no arguments, the
             groups come from the file. If one of several groups fails, the command prints the error and
@@ -80,8 +81,11 @@ enum GroupReset {
         let code = try session.forEachGroup(selection.groups, unless: interruption) { group in
             let coordinator = session.coordinator(of: group)
             func move() throws -> [OffsetChange] {
-                let found = try plannedChanges(
+                var found = try plannedChanges(
                     session, group: group, coordinator: coordinator, target: target, selection: selection)
+                if selection.scope.isEmpty, !target.copiesOffsets {
+                    found = try withoutRepartitionRewinds(found, session: session, coordinator: coordinator)
+                }
                 if shouldExecute, !found.isEmpty { try execute(session, coordinator: coordinator, moves: found) }
                 return found
             }
@@ -130,10 +134,7 @@ enum GroupReset {
     /// Warns about lagging partitions without a committed offset. They are reset only if their topic is named
     /// explicitly.
     private static func warnAboutUncommittedPartitions(_ group: String, target: ResetTarget, session: Session) {
-        switch target {
-        case .spec, .offset, .shift: break
-        case .current, .table, .group: return
-        }
+        guard !target.copiesOffsets else { return }
         guard let found = try? GroupPositions(session.coordinator(of: group), client: session) else { return }
         let rest = found.positions.filter { $0.value.committed == nil && $0.value.lag > 0 }
         guard let first = rest.keys.min() else { return }
@@ -242,6 +243,22 @@ enum GroupReset {
             }
             return change
         }
+    }
+
+    /// A streams application writes replayed input to its repartition topics again, so rewinding those too would replay
+    /// each record twice.
+    private static func withoutRepartitionRewinds(
+        _ changes: [OffsetChange], session: Session, coordinator: Confined<CoordinatorClient>
+    ) throws -> [OffsetChange] {
+        let rewound = changes.filter { $0.position.change(to: $0.to).repeated > 0 }.map(\.partition)
+        guard !rewound.isEmpty, let group = try session.existingGroup(coordinator) else { return changes }
+        let repartitionTopics = Set(group.subtopologies.flatMap(\.sinkTopics))
+        let excluded = Set(rewound.filter { repartitionTopics.contains($0.topic) })
+        if !excluded.isEmpty {
+            let names = Set(excluded.map(\.topic)).sorted().joined(separator: ", ")
+            session.printDiagnostic("not rewinding repartition topics, which receive the replayed input: \(names)")
+        }
+        return changes.filter { !excluded.contains($0.partition) }
     }
 
     private static func listOffsets(

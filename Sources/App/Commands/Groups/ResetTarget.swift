@@ -16,6 +16,14 @@ enum ResetTarget {
     case table(OffsetTable)
     case group(String)
 
+    /// Whether the target gives each partition its own offset, instead of applying one rule to all partitions.
+    var copiesOffsets: Bool {
+        switch self {
+        case .current, .table, .group: true
+        case .spec, .offset, .shift: false
+        }
+    }
+
     static let options = [
         OptionSpec(
             "--to", value: "POSITION", help: "Reset to start, end, an offset, or a time such as -2h or 2026-11-21."),
