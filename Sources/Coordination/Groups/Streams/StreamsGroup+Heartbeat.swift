@@ -47,7 +47,7 @@ extension StreamsGroup {
         recordHeartbeat(member.id, context: context)
         let isMemberUpdated = hasNewTasks || hasChanged || isJoining
         let changesEndpoints = isMemberUpdated && (member.metadata.userEndpoint ?? before.metadata.userEndpoint) != nil
-        if changesEndpoints, !isFirst { endpointEpoch = (endpointEpoch &+ 1) & .max }
+        if changesEndpoints, !isFirst { bumpEndpointEpoch() }
         let (problem, topics) = topicProblem(for: client, context: context)
         let statuses = statuses(
             of: member, delay: delay, problem: problem, version: client.version, settings: context.settings.streams)

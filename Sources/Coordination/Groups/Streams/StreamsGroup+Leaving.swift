@@ -58,6 +58,7 @@ extension StreamsGroup {
     }
 
     private mutating func remove(_ memberId: String, context: GroupContext, result: inout GroupResult) {
+        if members[memberId]?.metadata.userEndpoint != nil { bumpEndpointEpoch() }
         removeMember(memberId, result: &result)
         bumpEpoch(with: metadata, context: context, result: &result)
         endShutdownIfAllLeft()
@@ -85,6 +86,7 @@ extension StreamsGroup {
         }
         taskOffsets[memberId] = nil
         reportedEpochs[memberId] = nil
+        keepsTasksSince[memberId] = nil
         awaitsAcknowledgement[memberId] = nil
     }
 

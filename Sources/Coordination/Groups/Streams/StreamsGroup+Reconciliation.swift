@@ -28,6 +28,7 @@ extension StreamsGroup {
         // The member repeats its epoch until a response arrives, however many are lost.
         if !isJoining { next.previousEpoch = reportedEpoch }
         guard next != member else { return false }
+        keepsTasksSince[memberId] = next.keepsTasks(of: member) ? keepsTasksSince[memberId] ?? member.epoch : next.epoch
         emit(.memberCurrent(memberId, next.currentAssignmentRecord), result: &result)
         if next.state == .unrevoked {
             expectRevocation(by: next, context: context)

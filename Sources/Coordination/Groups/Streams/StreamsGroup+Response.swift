@@ -83,7 +83,11 @@ extension StreamsGroup {
         return response
     }
 
-    /// The partitions served by each member's endpoint, for interactive queries.
+    /// Makes every member fetch `endpoints` again.
+    mutating func bumpEndpointEpoch() { endpointEpoch = (endpointEpoch &+ 1) & .max }
+
+    /// The partitions served by each endpoint, for interactive queries. The threads of an instance are merged into one
+    /// entry, because Kafka Streams 4.3 keeps only the last entry for an endpoint.
     var endpoints: [StreamsGroupHeartbeatResponse.EndpointToPartitions] {
         var topics: [String: [String]] = [:]
         for subtopology in topology?.subtopologies ?? [] { topics[subtopology.subtopologyId] = subtopology.inputTopics }
@@ -101,12 +105,22 @@ extension StreamsGroup {
                 }
             }
         }
-        return members.values.filter { $0.metadata.userEndpoint != nil }.sorted { $0.id < $1.id }.map { member in
+        struct Address: Hashable {
+            let host: String
+            let port: UInt16
+        }
+        var served: [Address: Tasks] = [:]
+        for member in members.values {
+            guard let endpoint = member.metadata.userEndpoint else { continue }
+            let address = Address(host: endpoint.host, port: endpoint.port)
+            served[address, default: [:]].merge(member.assigned) { $0 == .active ? $0 : $1 }
+        }
+        return served.sorted { ($0.key.host, $0.key.port) < ($1.key.host, $1.key.port) }.map { endpoint, tasks in
             Response.EndpointToPartitions {
-                $0.userEndpoint.host = member.metadata.userEndpoint?.host ?? ""
-                $0.userEndpoint.port = member.metadata.userEndpoint?.port ?? 0
-                $0.activePartitions = partitions(member.assigned, .active)
-                $0.standbyPartitions = partitions(member.assigned, .standby)
+                $0.userEndpoint.host = endpoint.host
+                $0.userEndpoint.port = endpoint.port
+                $0.activePartitions = partitions(tasks, .active)
+                $0.standbyPartitions = partitions(tasks, .standby)
             }
         }
     }

@@ -95,7 +95,7 @@ extension StreamsGroup {
         let memberId = request.memberId
         guard request.memberEpoch == ConsumerGroupMember.joinEpoch else {
             let known = try knownMember(memberId, instance: request.instanceId)
-            try StreamsGroup.checkEpoch(request.memberEpoch, of: known, owned: owned)
+            try checkEpoch(request.memberEpoch, of: known, owned: owned)
             return (known, nil)
         }
         guard let instance = request.instanceId, let existing = staticMembers[instance].flatMap({ members[$0] }) else {
@@ -135,8 +135,9 @@ extension StreamsGroup {
     }
 
     /// Validates a request's member epoch. Any epoch since the previous one is accepted, because the member may have
-    /// missed responses, but only if it reports no task that it has already released.
-    private static func checkEpoch(_ epoch: Int32, of member: StreamsMember, owned: Tasks?) throws(GroupError) {
+    /// missed responses, but only if it reports no task that it has already released. If it omits its tasks, it
+    /// must have released none since that epoch.
+    private func checkEpoch(_ epoch: Int32, of member: StreamsMember, owned: Tasks?) throws(GroupError) {
         guard member.state != .unknown || owned?.isEmpty == true else {
             throw GroupError(
                 .fencedMemberEpoch,
@@ -144,7 +145,8 @@ extension StreamsGroup {
                     "The streams group member is in a unknown state. The member must abandon all its tasks and rejoin.")
         }
         if epoch == member.epoch { return }
-        let ownsReported = owned?.allSatisfy { task, role in member.mayHave(task, as: role) } ?? false
+        let hasReleasedNone = keepsTasksSince[member.id].map { $0 <= epoch } ?? false
+        let ownsReported = owned?.allSatisfy(member.mayHave) ?? hasReleasedNone
         // If the member has just joined, an older epoch belongs to its earlier membership.
         let oldest = member.previousEpoch == ConsumerGroupMember.joinEpoch ? member.epoch : member.previousEpoch
         guard epoch < member.epoch, epoch >= oldest, ownsReported else {

@@ -57,6 +57,8 @@ package struct StreamsGroup: Sendable {
     var taskOffsets: SharedDictionary<String, TaskOffsets> = [:]
     /// The highest epoch that each member has reported since it joined.
     var reportedEpochs: SharedDictionary<String, Int32> = [:]
+    /// The epoch since which each member has released no task. Unknown after the group is loaded.
+    var keepsTasksSince: SharedDictionary<String, Int32> = [:]
     /// Whether each member has yet to report its latest assignment. Unknown after the group is loaded.
     var awaitsAcknowledgement: SharedDictionary<String, Bool> = [:]
     var history = GroupHistory()

@@ -45,6 +45,11 @@ package struct StreamsMember: Sendable, Equatable {
         runs(task) || assigned[task] == role || revoking[task] == role
     }
 
+    /// Whether the member may still have every task that it had in an earlier state.
+    func keepsTasks(of earlier: StreamsMember) -> Bool {
+        earlier.assigned.allSatisfy(mayHave) && earlier.revoking.allSatisfy(mayHave)
+    }
+
     /// The tasks that the member may have, in any role.
     var ownedTasks: Set<TaskId> { Set(assigned.keys).union(revoking.keys) }
 

@@ -23,6 +23,12 @@ enum StreamsDifference: CaseIterable {
     /// Martlet rejects an offset commit for a task that the member does not run. Kafka accepts it in the member's
     /// current epoch, so a former owner can overwrite the offsets of the new one.
     case commitWithoutTask
+    /// Martlet bumps the endpoint epoch when a member leaves. With Kafka, the other members keep the departed member's
+    /// endpoint until a task moves.
+    case departedEndpoint
+    /// Martlet accepts the previous epoch in a heartbeat that omits its tasks, if the member has released none since.
+    /// Kafka fences the member, which a single delayed heartbeat can cause.
+    case previousEpochWithoutTasks
 
     /// Groups for which Martlet writes one extra target assignment. When the initial delay ends, Kafka computes none if
     /// the group has received only the heartbeat that created it. This does not affect any response.
@@ -37,8 +43,30 @@ enum StreamsDifference: CaseIterable {
         case .partitionsAfterLoad: ["89v1-21"]
         case .topologyAdvice: ["88v1-39", "88v1-40", "88v1-204", "88v1-202", "88v1-203"]
         case .commitWithoutTask: ["8v9-08"]
+        case .departedEndpoint: [42, 44, 60, 299, 301, 303, 304, 307, 308, 333, 335].map { "88v1-\($0)" }
+        case .previousEpochWithoutTasks: ["88v1-159"]
         case .subtopologyTwice: ["88v1-148"]
         case .plugIn: ["88v1-228", "89v1-22", "88v1-234", "89v1-24", "88v1-240", "88v1-249", "88v1-250"]
+        }
+    }
+
+    /// Martlet sends one entry per endpoint. Kafka sends one per member, of which Kafka Streams 4.3 keeps only the last.
+    static func merged(
+        _ endpoints: [StreamsGroupHeartbeatResponse.EndpointToPartitions]
+    ) -> [StreamsGroupHeartbeatResponse.EndpointToPartitions] {
+        typealias Topic = StreamsGroupHeartbeatResponse.TopicPartition
+        func merged(_ topics: [Topic]) -> [Topic] {
+            Dictionary(grouping: topics, by: \.topic).values.map { entries in
+                var topic = entries[0]
+                topic.partitions = entries.flatMap(\.partitions).sorted()
+                return topic
+            }
+        }
+        return Dictionary(grouping: endpoints) { "\($0.userEndpoint)" }.values.map { entries in
+            var endpoint = entries[0]
+            endpoint.activePartitions = merged(entries.flatMap(\.activePartitions))
+            endpoint.standbyPartitions = merged(entries.flatMap(\.standbyPartitions))
+            return endpoint
         }
     }
 
@@ -53,7 +81,7 @@ enum StreamsDifference: CaseIterable {
             }
         }
         switch kind {
-        case .tasksAgain where recorded.activeTasks == nil:
+        case .tasksAgain where recorded.activeTasks == nil && recorded.errorCode == .none:
             recorded.activeTasks = actual.activeTasks
             recorded.standbyTasks = actual.standbyTasks
             recorded.warmupTasks = actual.warmupTasks
@@ -70,6 +98,11 @@ enum StreamsDifference: CaseIterable {
         case .topologyAdvice:
             guard let kafka = recorded.errorMessage, let ours = actual.errorMessage else { break }
             if ours.hasPrefix(kafka), ours.contains("martlet group delete") { recorded.errorMessage = ours }
+        case .departedEndpoint where actual.endpointInformationEpoch > recorded.endpointInformationEpoch:
+            recorded.endpointInformationEpoch = actual.endpointInformationEpoch
+            recorded.partitionsByUserEndpoint = recorded.partitionsByUserEndpoint ?? actual.partitionsByUserEndpoint
+        case .previousEpochWithoutTasks where recorded.errorCode == .fencedMemberEpoch && actual.errorCode == .none:
+            recorded = actual
         case .plugIn: recorded.topologyDescriptionRequired = false
         default: break
         }

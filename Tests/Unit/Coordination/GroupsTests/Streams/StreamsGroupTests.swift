@@ -191,21 +191,6 @@ import Testing
         #expect(try coordinator.describeStreams().members.flatMap(\.targetAssignment.standbyTasks).count == 1)
     }
 
-    @Test func `a new coordinator resends endpoints`() throws {
-        let coordinator = TestCoordinator.streams(["t": 2])
-        var request = Heartbeat("a", 0)
-        request.userEndpoint = .init {
-            $0.host = "one"
-            $0.port = 80
-        }
-        var next = Heartbeat("a", 2)
-        next.endpointInformationEpoch = try coordinator.send(request).response.endpointInformationEpoch
-        #expect(try coordinator.send(next).response.partitionsByUserEndpoint == nil)
-        let endpoints = try coordinator.reloaded().send(next).response.partitionsByUserEndpoint
-        #expect(
-            endpoints?.map { "\($0.userEndpoint.host) \($0.activePartitions.map(\.partitions))" } == ["one [[0, 1]]"])
-    }
-
     // MARK: Offsets and other group types
 
     @Test func `a paused group has no tasks and accepts admin offset commits`() throws {

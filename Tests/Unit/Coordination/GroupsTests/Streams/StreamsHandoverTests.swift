@@ -70,6 +70,20 @@ import Testing
         #expect(try report("a", 3, active).memberEpoch == 4)
     }
 
+    @Test func `a member that omits its tasks is not fenced because a delayed heartbeat advanced its epoch`() throws {
+        try coordinator.send(Heartbeat("a", -1))
+        #expect(try report("b", 3, standby).memberEpoch == 4)
+        let response = try coordinator.send(Heartbeat("b", 3)).response
+        #expect(response.memberEpoch == 4 && response.tasks == active)
+    }
+
+    @Test func `a member that omits its tasks is fenced if a delayed heartbeat released one`() throws {
+        pause()
+        #expect(try report("a", 2, [:]).memberEpoch == 4)
+        #expect(try coordinator.send(Heartbeat("a", 2)).response.errorCode == .fencedMemberEpoch)
+        #expect(try coordinator.reloaded().send(Heartbeat("a", 2)).response.errorCode == .fencedMemberEpoch)
+    }
+
     @Test func `a delayed heartbeat does not release a task that the member has opened since`() throws {
         try coordinator.send(Heartbeat("a", -1))
         #expect(try report("b", 3, [:]).tasks == active)

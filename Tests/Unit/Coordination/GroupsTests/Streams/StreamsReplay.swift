@@ -26,6 +26,8 @@ final class StreamsReplay {
     private var creations: [String: [CreateTopicsRequest.CreatableTopic]] = [:]
     /// Each member's next periodic heartbeat, and the time of its last heartbeat.
     private var periodicHeartbeats: [String: (request: Heartbeat, client: GroupClient, at: Instant)] = [:]
+    /// How far each member's endpoint epoch is ahead of the recording; see `StreamsDifference.departedEndpoint`.
+    private var endpointEpochLeads: [String: Int32] = [:]
 
     init() throws {
         topics = try RecordedStreams.description.topics
@@ -112,7 +114,13 @@ final class StreamsReplay {
     }
 
     private func heartbeat(_ exchange: Exchange, _ client: GroupClient) throws {
-        let (request, recorded) = try exchange.decoded(Heartbeat.self)
+        var (request, recorded) = try exchange.decoded(Heartbeat.self)
+        let key = "\(request.groupId) \(request.memberId)"
+        if let lead = endpointEpochLeads[key], request.memberEpoch >= 0, recorded.errorCode == .none {
+            request.endpointInformationEpoch += lead
+            recorded.endpointInformationEpoch += lead
+        }
+        recorded.partitionsByUserEndpoint = recorded.partitionsByUserEndpoint.map(StreamsDifference.merged)
         // Kafka sent these errors without consulting the coordinator, which was still loading in the NOT_COORDINATOR
         // case.
         if [.topicAuthorizationFailed, .notCoordinator].contains(recorded.errorCode) { return }
@@ -141,6 +149,7 @@ final class StreamsReplay {
         if client.version == 0 { actual.acceptableRecoveryLag = -1 }
         compare(exchange, actual.ordered, recorded.ordered, StreamsDifference.normalize)
         guard recorded.errorCode == .none else { return }
+        endpointEpochLeads[key, default: 0] += actual.endpointInformationEpoch - recorded.endpointInformationEpoch
         let next = Heartbeat {
             $0.groupId = request.groupId
             $0.memberId = request.memberId
@@ -148,8 +157,7 @@ final class StreamsReplay {
             $0.memberEpoch = actual.memberEpoch
             $0.endpointInformationEpoch = actual.endpointInformationEpoch
         }
-        periodicHeartbeats["\(request.groupId) \(request.memberId)"] =
-            request.memberEpoch < 0 ? nil : (next, client, coordinator.now)
+        periodicHeartbeats[key] = request.memberEpoch < 0 ? nil : (next, client, coordinator.now)
     }
 
     /// Compares only error codes. Offsets cannot be compared, because the recording omits some commits.
