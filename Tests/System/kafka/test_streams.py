@@ -19,10 +19,12 @@ from admin_listener import SETTING, admin_port, send_request
 from chaos_cluster import LoopbackCluster
 from confluent_kafka import Consumer, Producer, TopicPartition
 from harness import FULL, SUPPORT, until
+from rewriting_proxy import RewritingProxy
 from streams_member import StreamsMember, subtopology, word_count
 
 martlet = functools.partial(command_line.martlet, stdin=subprocess.DEVNULL)
 
+SHARE_GROUP_DESCRIBE, STREAMS_GROUP_DESCRIBE = 77, 89
 QUICK = ["group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0"]
 # One-hour sessions keep members from expiring in a slow test.
 LONG_SESSIONS = [f"group.streams.{key}.ms=3600000" for key in ("session.timeout", "max.session.timeout")]
@@ -99,6 +101,30 @@ def test_reset_rewinds_a_repartition_topic_only_if_it_is_named(make_broker):
     assert reset("--to-earliest") == {"words": 0}
     assert reset("counts-repartition", "--to-earliest") == {"counts-repartition": 0}
     assert reset("--to-latest") == ends
+
+
+def test_reset_recognizes_repartition_topics_by_name_if_the_topology_is_unknown(broker):
+    internal = ["counts-by-word-repartition", "counts-join-subscription-response-topic",
+                "counts-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION-0000000006-topic"]
+    inputs = ["counts-input", "other-repartition"]
+    for topic in internal + inputs:
+        martlet(broker.address, "topic", "create", topic, "--partitions", "2")
+        command_line.martlet(broker.address, "produce", topic, "--partition", "0", input="a\n")
+        martlet(broker.address, "group", "reset", "counts", f"{topic}:0", "--to-latest", "--execute")
+    command_line.martlet(broker.address, "produce", internal[0], "--partition", "1", input="a\n")
+    plan = martlet(broker.address, "group", "reset", "counts", "--to-earliest", "--no-headers")
+    assert [line.split()[1] for line in plan.stdout.splitlines()] == inputs
+    assert "specify the topic" not in plan.stderr
+
+
+@pytest.mark.parametrize("api", [SHARE_GROUP_DESCRIBE, STREAMS_GROUP_DESCRIBE])
+def test_unanswered_describe_is_not_reported_as_a_missing_group(make_broker, api):
+    proxy = RewritingProxy(0)
+    proxy.target = make_broker(f"advertised.listeners=PLAINTEXT://{proxy.address}").port
+    martlet(proxy.address, "group", "members", "counts", code=3)
+    proxy.on_request = lambda request: request.key != api
+    martlet(proxy.address, "group", "members", "counts", "--timeout", "1s", code=5)
+    proxy.close()
 
 
 def test_heartbeat_status_reports_partition_mismatch_and_topic_creation_failure(make_broker):

@@ -21,7 +21,7 @@ enum GroupReset {
             --execute applies them. The group must be empty, because active members would overwrite the offsets.
             --fence pauses an active group, waits for its members to revoke their partitions, resets the offsets
             and resumes the group. Members that do not revoke in time are removed so that they do not block the
-            others; they rejoin if they are still alive. A streams group's repartition topics are rewound only if
+            others; they rejoin if they are still alive. Kafka Streams repartition topics are rewound only if
             you name them.
 
             With --group or --all-groups, all arguments are topics. With --from-file and no arguments, the
@@ -84,7 +84,8 @@ enum GroupReset {
                 var found = try plannedChanges(
                     session, group: group, coordinator: coordinator, target: target, selection: selection)
                 if selection.scope.isEmpty, !target.copiesOffsets {
-                    found = try withoutRepartitionRewinds(found, session: session, coordinator: coordinator)
+                    found = try withoutRepartitionRewinds(
+                        found, group: group, session: session, coordinator: coordinator)
                 }
                 if shouldExecute, !found.isEmpty { try execute(session, coordinator: coordinator, moves: found) }
                 return found
@@ -136,7 +137,10 @@ enum GroupReset {
     private static func warnAboutUncommittedPartitions(_ group: String, target: ResetTarget, session: Session) {
         guard !target.copiesOffsets else { return }
         guard let found = try? GroupPositions(session.coordinator(of: group), client: session) else { return }
-        let rest = found.positions.filter { $0.value.committed == nil && $0.value.lag > 0 }
+        let repartitionTopics = RepartitionTopics(groupId: group, described: found.group)
+        let rest = found.positions.filter {
+            $0.value.committed == nil && $0.value.lag > 0 && !repartitionTopics.contains($0.key.topic)
+        }
         guard let first = rest.keys.min() else { return }
         session.printDiagnostic(
             """
@@ -245,14 +249,12 @@ enum GroupReset {
         }
     }
 
-    /// A streams application writes replayed input to its repartition topics again, so rewinding those too would replay
-    /// each record twice.
     private static func withoutRepartitionRewinds(
-        _ changes: [OffsetChange], session: Session, coordinator: Confined<CoordinatorClient>
+        _ changes: [OffsetChange], group: String, session: Session, coordinator: Confined<CoordinatorClient>
     ) throws -> [OffsetChange] {
         let rewound = changes.filter { $0.position.change(to: $0.to).repeated > 0 }.map(\.partition)
-        guard !rewound.isEmpty, let group = try session.existingGroup(coordinator) else { return changes }
-        let repartitionTopics = Set(group.subtopologies.flatMap(\.sinkTopics))
+        guard !rewound.isEmpty else { return changes }
+        let repartitionTopics = RepartitionTopics(groupId: group, described: try session.existingGroup(coordinator))
         let excluded = Set(rewound.filter { repartitionTopics.contains($0.topic) })
         if !excluded.isEmpty {
             let names = Set(excluded.map(\.topic)).sorted().joined(separator: ", ")

@@ -30,14 +30,15 @@ package struct DescribedTasks: Hashable, Sendable {
 }
 
 extension Admin {
-    /// Describes a streams group. Returns nil if the request fails, the group does not exist, or the broker does not
-    /// support streams groups.
+    /// Describes a streams group. Returns nil if the group does not exist, or the broker does not support streams
+    /// groups.
     func describeStreamsGroup(
         _ coordinator: CoordinatorClient, completion: @escaping (Result<DescribedGroup, ClientError>?) -> Void
     ) {
         let request = StreamsGroupDescribeRequest { $0.groupIds = [coordinator.key] }
         let code: (StreamsGroupDescribeResponse) -> ErrorCode = { $0.groups.first?.errorCode ?? .none }
         coordinator.send(request, deadline: deadline, code: code) { result in
+            if case .failure(let error) = result, !error.isUnsupported { return completion(.failure(error)) }
             guard case .success(let response) = result, let group = response.groups.first,
                 group.errorCode != .groupIdNotFound, group.errorCode != .unsupportedVersion
             else { return completion(nil) }
