@@ -61,7 +61,12 @@ extension StreamsGroup {
         var response = response(
             to: member.id, statuses: statuses, sendsTasks: sendsTasks, settings: context.settings.streams)
         if changesEndpoints || request.endpointInformationEpoch != endpointEpoch {
-            response.partitionsByUserEndpoint = endpoints
+            if areEndpointsPartial {
+                // The member keeps its copy, and asks again with its next heartbeat.
+                response.endpointInformationEpoch = request.endpointInformationEpoch
+            } else {
+                response.partitionsByUserEndpoint = endpoints
+            }
         }
         return StreamsHeartbeatReply(response: response, topicsToCreate: topics)
     }

@@ -106,7 +106,7 @@ extension StreamsGroup {
             setConfiguredTopology(checked, context: context)
         }
         // Members cache the previous coordinator's endpoint epoch, so it must not be reused for different endpoints.
-        if members.values.contains(where: { $0.metadata.userEndpoint != nil }) {
+        if hasEndpoints {
             endpointEpoch = Int32(truncatingIfNeeded: context.moment.wallClock.milliseconds) & .max
         }
         for member in sortedMembers {

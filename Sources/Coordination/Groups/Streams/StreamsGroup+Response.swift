@@ -1,4 +1,4 @@
-// Builds StreamsGroupHeartbeat responses: member epoch, statuses, tasks and the endpoint-to-partitions map.
+// Builds StreamsGroupHeartbeat responses: member epoch, statuses and tasks.
 
 import Basics
 package import KafkaProtocol
@@ -12,8 +12,6 @@ package struct StreamsHeartbeatReply: Sendable {
 }
 
 extension StreamsGroup {
-    private typealias Response = StreamsGroupHeartbeatResponse
-
     /// Returns a member's statuses in Kafka's order. `version` is the request version.
     func statuses(
         of member: StreamsMember, delay: StreamsStatus?, problem: StreamsStatus?, version: Int16,
@@ -62,7 +60,7 @@ extension StreamsGroup {
     func response(
         to memberId: String, statuses: [StreamsStatus], sendsTasks: Bool, settings: StreamsGroupSettings
     ) -> StreamsGroupHeartbeatResponse {
-        var response = Response()
+        var response = StreamsGroupHeartbeatResponse()
         response.memberId = memberId
         response.memberEpoch = members[memberId]?.epoch ?? 0
         response.heartbeatIntervalMs = Int32(clamping: settings.heartbeatInterval.wholeMilliseconds)
@@ -81,47 +79,5 @@ extension StreamsGroup {
         }
         response.endpointInformationEpoch = endpointEpoch
         return response
-    }
-
-    /// Makes every member fetch `endpoints` again.
-    mutating func bumpEndpointEpoch() { endpointEpoch = (endpointEpoch &+ 1) & .max }
-
-    /// The partitions served by each endpoint, for interactive queries. The threads of an instance are merged into one
-    /// entry, because Kafka Streams 4.3 keeps only the last entry for an endpoint.
-    var endpoints: [StreamsGroupHeartbeatResponse.EndpointToPartitions] {
-        var topics: [String: [String]] = [:]
-        for subtopology in topology?.subtopologies ?? [] { topics[subtopology.subtopologyId] = subtopology.inputTopics }
-        func partitions(_ tasks: Tasks, _ role: TaskRole) -> [Response.TopicPartition] {
-            (tasks.taskList(role) as [Response.TaskIds]).flatMap { entry in
-                (topics[entry.subtopologyId] ?? []).compactMap { topic in
-                    // A subtopology has as many tasks as its largest topic has partitions.
-                    let existing = entry.partitions.filter { Int($0) < configured?.partitions[topic] ?? 0 }
-                    return existing.isEmpty
-                        ? nil
-                        : Response.TopicPartition {
-                            $0.topic = topic
-                            $0.partitions = existing
-                        }
-                }
-            }
-        }
-        struct Address: Hashable {
-            let host: String
-            let port: UInt16
-        }
-        var served: [Address: Tasks] = [:]
-        for member in members.values {
-            guard let endpoint = member.metadata.userEndpoint else { continue }
-            let address = Address(host: endpoint.host, port: endpoint.port)
-            served[address, default: [:]].merge(member.assigned) { $0 == .active ? $0 : $1 }
-        }
-        return served.sorted { ($0.key.host, $0.key.port) < ($1.key.host, $1.key.port) }.map { endpoint, tasks in
-            Response.EndpointToPartitions {
-                $0.userEndpoint.host = endpoint.host
-                $0.userEndpoint.port = endpoint.port
-                $0.activePartitions = partitions(tasks, .active)
-                $0.standbyPartitions = partitions(tasks, .standby)
-            }
-        }
     }
 }

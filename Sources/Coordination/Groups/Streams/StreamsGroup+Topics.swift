@@ -37,6 +37,12 @@ extension StreamsGroup {
             }
         }
         notReadySince = checked.problem == nil ? nil : notReadySince ?? context.moment.now
+        // Added partitions can change the endpoints without changing any task.
+        if let configured, configured.problem == nil, configured.taskCounts == checked.taskCounts,
+            configured.partitions != checked.partitions
+        {
+            bumpEndpointEpoch()
+        }
         configured = checked
         hasTopicChanges = false
     }

@@ -1,5 +1,7 @@
 // The map from endpoints to partitions that a streams group sends to its members for interactive queries.
 
+import Basics
+import ClusterImage
 import Groups
 import KafkaProtocol
 import Testing
@@ -8,8 +10,10 @@ import Testing
     private let coordinator = TestCoordinator.streams(["t": 2])
 
     @discardableResult
-    private func join(_ member: String, port: UInt16) throws -> StreamsGroupHeartbeatResponse {
-        var request = Heartbeat(member, 0)
+    private func join(_ member: String, port: UInt16, reading topics: [String] = ["t"]) throws
+        -> StreamsGroupHeartbeatResponse
+    {
+        var request = Heartbeat(member, 0, topology: .init { $0.subtopologies = [.subtopology("0", reads: topics)] })
         request.userEndpoint = .init {
             $0.host = "host"
             $0.port = port
@@ -40,6 +44,25 @@ import Testing
         let response = try coordinator.send(next).response
         #expect(response.tasks?.count == 1)
         #expect(endpoints(response) == ["80 [[0, 1]]"])
+    }
+
+    @Test func `endpoints are withheld while a task is between owners`() throws {
+        let first = try join("a", port: 80)
+        let second = try join("b", port: 81)
+        var request = Heartbeat("a", 2, owned: [:])
+        request.endpointInformationEpoch = first.endpointInformationEpoch
+        let released = try coordinator.send(request).response
+        #expect(released.tasks?.count == 1 && endpoints(released) == nil)
+        #expect(released.endpointInformationEpoch == first.endpointInformationEpoch)
+        try coordinator.send(heartbeat(after: second))
+        #expect(endpoints(try coordinator.send(heartbeat(after: released)).response) == ["80 [[0]]", "81 [[1]]"])
+    }
+
+    @Test func `an added partition is published although no task moves`() throws {
+        coordinator.createTopic("u", 1)
+        let next = heartbeat(after: try join("a", port: 80, reading: ["t", "u"]))
+        coordinator.changeImage { ConsumerHarness.addPartition($0.topicIds["u"] ?? .zero, 1, to: &$0) }
+        #expect(endpoints(try coordinator.send(next).response) == ["80 [[0, 1], [0, 1]]"])
     }
 
     @Test func `the endpoint of a departed member is withdrawn although no task moves`() throws {

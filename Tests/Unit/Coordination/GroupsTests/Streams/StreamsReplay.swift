@@ -149,7 +149,8 @@ final class StreamsReplay {
         if client.version == 0 { actual.acceptableRecoveryLag = -1 }
         compare(exchange, actual.ordered, recorded.ordered, StreamsDifference.normalize)
         guard recorded.errorCode == .none else { return }
-        endpointEpochLeads[key, default: 0] += actual.endpointInformationEpoch - recorded.endpointInformationEpoch
+        endpointEpochLeads[key, default: 0] += max(
+            0, actual.endpointInformationEpoch - recorded.endpointInformationEpoch)
         let next = Heartbeat {
             $0.groupId = request.groupId
             $0.memberId = request.memberId
