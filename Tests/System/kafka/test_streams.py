@@ -95,6 +95,10 @@ def test_reset_rewinds_a_repartition_topic_only_if_it_is_named(make_broker):
     ends = {"words": 2, "counts-repartition": 2}
     for topic in ends:
         command_line.martlet(broker.address, "produce", topic, input="a\nb\n")
+    reset("words", "--to-latest")
+    hint = "specify the topic: counts-repartition"
+    assert hint in martlet(broker.address, "group", "reset", "counts", "--to-latest").stderr
+    assert hint not in martlet(broker.address, "group", "reset", "counts", "--to-earliest").stderr
     assert reset(*ends, "--to-latest") == reset("--to-current") == ends
     assert "not rewinding repartition" in martlet(broker.address, "group", "reset", "counts", "--to-earliest").stderr
     assert reset("--shift-by", "-1") == {"words": 1}
@@ -108,13 +112,14 @@ def test_reset_recognizes_repartition_topics_by_name_if_the_topology_is_unknown(
                 "counts-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION-0000000006-topic"]
     inputs = ["counts-input", "other-repartition"]
     for topic in internal + inputs:
-        martlet(broker.address, "topic", "create", topic, "--partitions", "2")
-        command_line.martlet(broker.address, "produce", topic, "--partition", "0", input="a\n")
-        martlet(broker.address, "group", "reset", "counts", f"{topic}:0", "--to-latest", "--execute")
-    command_line.martlet(broker.address, "produce", internal[0], "--partition", "1", input="a\n")
+        martlet(broker.address, "topic", "create", topic, "--partitions", "1")
+        command_line.martlet(broker.address, "produce", topic, input="a\n")
+        martlet(broker.address, "group", "reset", "counts", topic, "--to-latest", "--execute")
     plan = martlet(broker.address, "group", "reset", "counts", "--to-earliest", "--no-headers")
     assert [line.split()[1] for line in plan.stdout.splitlines()] == inputs
-    assert "specify the topic" not in plan.stderr
+    # A group without any other topic is not a Kafka Streams application.
+    martlet(broker.address, "group", "reset", "other", "other-repartition", "--to-latest", "--execute")
+    assert "1 record will be read again" in martlet(broker.address, "group", "reset", "other", "--to-earliest").stderr
 
 
 @pytest.mark.parametrize("api", [SHARE_GROUP_DESCRIBE, STREAMS_GROUP_DESCRIBE])

@@ -84,8 +84,7 @@ enum GroupReset {
                 var found = try plannedChanges(
                     session, group: group, coordinator: coordinator, target: target, selection: selection)
                 if selection.scope.isEmpty, !target.copiesOffsets {
-                    found = try withoutRepartitionRewinds(
-                        found, group: group, session: session, coordinator: coordinator)
+                    found = try withoutRepartitionRewinds(found, session: session, coordinator: coordinator)
                 }
                 if shouldExecute, !found.isEmpty { try execute(session, coordinator: coordinator, moves: found) }
                 return found
@@ -137,9 +136,10 @@ enum GroupReset {
     private static func warnAboutUncommittedPartitions(_ group: String, target: ResetTarget, session: Session) {
         guard !target.copiesOffsets else { return }
         guard let found = try? GroupPositions(session.coordinator(of: group), client: session) else { return }
-        let repartitionTopics = RepartitionTopics(groupId: group, described: found.group)
-        let rest = found.positions.filter {
-            $0.value.committed == nil && $0.value.lag > 0 && !repartitionTopics.contains($0.key.topic)
+        var rest = found.positions.filter { $0.value.committed == nil && $0.value.lag > 0 }
+        if target.mayRewind {
+            let excluded = RepartitionTopics.find(among: Set(found.positions.keys.map(\.topic)), of: found.group)
+            rest = rest.filter { !excluded.contains($0.key.topic) }
         }
         guard let first = rest.keys.min() else { return }
         session.printDiagnostic(
@@ -250,15 +250,16 @@ enum GroupReset {
     }
 
     private static func withoutRepartitionRewinds(
-        _ changes: [OffsetChange], group: String, session: Session, coordinator: Confined<CoordinatorClient>
+        _ changes: [OffsetChange], session: Session, coordinator: Confined<CoordinatorClient>
     ) throws -> [OffsetChange] {
         let rewound = changes.filter { $0.position.change(to: $0.to).repeated > 0 }.map(\.partition)
-        guard !rewound.isEmpty else { return changes }
-        let repartitionTopics = RepartitionTopics(groupId: group, described: try session.existingGroup(coordinator))
+        guard !rewound.isEmpty, let group = try session.existingGroup(coordinator) else { return changes }
+        let repartitionTopics = RepartitionTopics.find(among: Set(changes.map(\.partition.topic)), of: group)
         let excluded = Set(rewound.filter { repartitionTopics.contains($0.topic) })
         if !excluded.isEmpty {
             let names = Set(excluded.map(\.topic)).sorted().joined(separator: ", ")
-            session.printDiagnostic("not rewinding repartition topics, which receive the replayed input: \(names)")
+            session.printDiagnostic(
+                "not rewinding repartition topics unless you name them, as they receive the replayed input: \(names)")
         }
         return changes.filter { !excluded.contains($0.partition) }
     }

@@ -3,21 +3,22 @@
 
 import AdminClient
 
-struct RepartitionTopics {
+enum RepartitionTopics {
     private static let suffixes = ["-repartition", "-subscription-registration-topic", "-subscription-response-topic"]
-    private let groupId: String
-    private let subtopologies: [DescribedSubtopology]
 
-    init(groupId: String, described: DescribedGroup?) {
-        self.groupId = groupId
-        subtopologies = described?.subtopologies ?? []
+    /// Returns the repartition topics among all topics that the group reads.
+    static func find(among topics: Set<String>, of group: DescribedGroup) -> Set<String> {
+        guard group.subtopologies.isEmpty else { return topics.intersection(group.subtopologies.flatMap(\.sinkTopics)) }
+        guard group.type == "classic" else { return [] }
+        // A classic or recreated group has no topology, but Kafka Streams derives these names from the group ID.
+        let matches = topics.filter { hasRepartitionName($0, groupId: group.id) }
+        // An application also has a source topic.
+        return matches == topics ? [] : matches
     }
 
-    func contains(_ topic: String) -> Bool {
-        guard subtopologies.isEmpty else { return subtopologies.contains { $0.sinkTopics.contains(topic) } }
-        // A classic or recreated group has no topology, but Kafka Streams derives these names from the group ID.
+    private static func hasRepartitionName(_ topic: String, groupId: String) -> Bool {
         guard topic.hasPrefix("\(groupId)-") else { return false }
         let isUnnamedJoin = topic.hasPrefix("\(groupId)-KTABLE-FK-JOIN-SUBSCRIPTION-") && topic.hasSuffix("-topic")
-        return isUnnamedJoin || Self.suffixes.contains { topic.hasSuffix($0) }
+        return isUnnamedJoin || suffixes.contains { topic.hasSuffix($0) }
     }
 }

@@ -24,6 +24,14 @@ enum ResetTarget {
         }
     }
 
+    var mayRewind: Bool {
+        switch self {
+        case .spec(.end), .current: false
+        case .shift(let count): count < 0
+        case .spec, .offset, .table, .group: true
+        }
+    }
+
     static let options = [
         OptionSpec(
             "--to", value: "POSITION", help: "Reset to start, end, an offset, or a time such as -2h or 2026-11-21."),
