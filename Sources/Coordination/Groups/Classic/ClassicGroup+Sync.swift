@@ -68,9 +68,10 @@ extension ClassicGroup {
             assignments[entry.memberId] = entry.assignment.copied()
         }
         if usesConsumerProtocol, context.forGroup(id).isPaused {
+            let userData = ConsumerProtocol.emptyUserData(forAssignor: protocolName)
             assignments = members.mapValues { member in
                 let version = ConsumerProtocol.version(of: member.metadata(protocolName)) ?? 0
-                return ConsumerProtocol.encode([:], version: version, image: context.image)
+                return ConsumerProtocol.encode([:], userData: userData, version: version, image: context.image)
             }
         }
         let record = GroupRecord.classicGroup(GroupMetadataKey { $0.group = id }, recordValue(assignments))

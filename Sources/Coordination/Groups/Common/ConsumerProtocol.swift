@@ -40,11 +40,14 @@ enum ConsumerProtocol {
     }
 
     /// Encodes an assignment in `version`, omitting deleted topics.
-    static func encode(_ target: TopicAssignment, version: Int16, image: ClusterImage) -> ByteSlice {
+    static func encode(
+        _ target: TopicAssignment, userData: ByteSlice? = nil, version: Int16, image: ClusterImage
+    ) -> ByteSlice {
         let named = target.compactMap { id, partitions in
             image.topics[id].map { (name: $0.name, partitions: partitions) }
         }
         let data = ConsumerProtocolAssignment {
+            $0.userData = userData
             $0.assignedPartitions = named.sorted { $0.name < $1.name }.map { topic in
                 ConsumerProtocolAssignment.TopicPartition {
                     $0.topic = topic.name
@@ -55,6 +58,15 @@ enum ConsumerProtocol {
         var writer = ByteWriter(capacity: 2 + data.encodedSize(version: version))
         writer.writeInteger(version)
         data.write(to: &writer, version: version)
+        return writer.finishSlice()
+    }
+
+    /// The user data that an assignor needs in an empty assignment. Kafka Streams crashes without its task lists: format
+    /// version 1, followed by the numbers of active and standby tasks.
+    static func emptyUserData(forAssignor name: String?) -> ByteSlice? {
+        guard name == "stream" else { return nil }
+        var writer = ByteWriter(capacity: 12)
+        for field: Int32 in [1, 0, 0] { writer.writeInteger(field) }
         return writer.finishSlice()
     }
 

@@ -223,6 +223,19 @@ extension ConsumerProtocolAssignment {
         #expect(coordinator.eventKinds.filter { ["paused", "resumed"].contains($0) } == ["paused", "resumed"])
     }
 
+    @Test func `a paused Kafka Streams application gets user data that lists no tasks`() throws {
+        let coordinator = TestCoordinator()
+        coordinator.setPause(-1)
+        let joined = try #require(coordinator.joinResponse(coordinator.join(protocols: ["stream"], version: 3)))
+        let token = coordinator.sync(joined.memberId, 1, [joined.memberId: "tasks"])
+        let response = try #require(coordinator.replies[token] as? SyncGroupResponse)
+        var reader = ByteReader(response.assignment)
+        let version = try reader.readInteger(Int16.self, "version")
+        let assignment = try ConsumerProtocolAssignment(checking: &reader, version: version)
+        #expect(assignment.assignedPartitions.isEmpty)
+        #expect(assignment.userData == ByteSlice([0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0]))
+    }
+
     @Test func `a timed pause expires at its deadline`() throws {
         let (coordinator, member) = makeClassicGroup()
         coordinator.setPause(coordinator.wallClock.milliseconds + 5000)
