@@ -8,20 +8,30 @@ extension StreamsGroup {
 
     var hasEndpoints: Bool { members.values.contains { $0.metadata.userEndpoint != nil } }
 
-    /// Whether some tasks are active while others are between owners. Clients derive partition counts from the map, so
-    /// a partial one would make them look up keys in the wrong partitions.
-    var areEndpointsPartial: Bool {
-        guard hasEndpoints, let configured else { return false }
-        let activeCount = members.values.reduce(0) { $0 + $1.assigned.values.count { $0 == .active } }
-        return activeCount > 0 && activeCount < configured.taskCounts.values.reduce(0, +)
+    /// The tasks to list for each member. Clients derive partition counts from the map, so a partial one would make them
+    /// look up keys in the wrong partitions. A task between owners is therefore listed at its next owner, and the result
+    /// is nil until it has one.
+    private var listedTasks: [String: Tasks]? {
+        var listed = Dictionary(uniqueKeysWithValues: members.values.map { ($0.id, $0.assigned) })
+        var active = Set(listed.values.joined().filter { $0.value == .active }.map(\.key))
+        guard !active.isEmpty, let configured else { return listed }
+        for member in members.values {
+            for (task, role) in targets[member.id] ?? [:] where role == .active && !active.contains(task) {
+                listed[member.id]?[task] = .active
+                active.insert(task)
+            }
+        }
+        return active.count < configured.taskCounts.values.reduce(0, +) ? nil : listed
     }
 
     /// Makes every member fetch `endpoints` again.
     mutating func bumpEndpointEpoch() { endpointEpoch = (endpointEpoch &+ 1) & .max }
 
     /// The partitions served by each endpoint, for interactive queries. The threads of an instance are merged into one
-    /// entry, because Kafka Streams 4.3 keeps only the last entry for an endpoint.
-    var endpoints: [StreamsGroupHeartbeatResponse.EndpointToPartitions] {
+    /// entry, because Kafka Streams 4.3 keeps only the last entry for an endpoint. Nil if the map would be partial.
+    var endpoints: [StreamsGroupHeartbeatResponse.EndpointToPartitions]? {
+        guard hasEndpoints else { return [] }
+        guard let listedTasks else { return nil }
         var topics: [String: [String]] = [:]
         for subtopology in topology?.subtopologies ?? [] { topics[subtopology.subtopologyId] = subtopology.inputTopics }
         func partitions(_ tasks: Tasks, _ role: TaskRole) -> [Response.TopicPartition] {
@@ -46,7 +56,7 @@ extension StreamsGroup {
         for member in members.values {
             guard let endpoint = member.metadata.userEndpoint else { continue }
             let address = Address(host: endpoint.host, port: endpoint.port)
-            served[address, default: [:]].merge(member.assigned) { $0 == .active ? $0 : $1 }
+            served[address, default: [:]].merge(listedTasks[member.id] ?? [:]) { $0 == .active ? $0 : $1 }
         }
         return served.sorted { ($0.key.host, $0.key.port) < ($1.key.host, $1.key.port) }.map { endpoint, tasks in
             Response.EndpointToPartitions {

@@ -61,11 +61,11 @@ extension StreamsGroup {
         var response = response(
             to: member.id, statuses: statuses, sendsTasks: sendsTasks, settings: context.settings.streams)
         if changesEndpoints || request.endpointInformationEpoch != endpointEpoch {
-            if areEndpointsPartial {
-                // The member keeps its copy, and asks again with its next heartbeat.
-                response.endpointInformationEpoch = request.endpointInformationEpoch
-            } else {
+            if let endpoints {
                 response.partitionsByUserEndpoint = endpoints
+            } else {
+                // The member asks again with its next heartbeat.
+                response.endpointInformationEpoch = request.endpointInformationEpoch
             }
         }
         return StreamsHeartbeatReply(response: response, topicsToCreate: topics)

@@ -26,8 +26,8 @@ enum StreamsDifference: CaseIterable {
     /// Martlet bumps the endpoint epoch when a member leaves. With Kafka, the other members keep the departed member's
     /// endpoint until a task moves.
     case departedEndpoint
-    /// Martlet withholds the endpoints while a task is between owners. Kafka sends them without that task, and clients
-    /// then hash keys over too few partitions.
+    /// Martlet lists a task between owners at its next owner, or withholds the endpoints until it has one. Kafka omits
+    /// the task, and clients then hash keys over too few partitions.
     case partialEndpoints
     /// Martlet accepts the previous epoch in a heartbeat that omits its tasks, if the member has released none since.
     /// Kafka fences the member, which a single delayed heartbeat can cause.
@@ -46,11 +46,11 @@ enum StreamsDifference: CaseIterable {
         case .partitionsAfterLoad: ["89v1-21"]
         case .topologyAdvice: ["88v1-39", "88v1-40", "88v1-204", "88v1-202", "88v1-203"]
         case .commitWithoutTask: ["8v9-08"]
-        case .departedEndpoint: [44, 46, 60, 304, 306, 307, 308, 324, 325, 335].map { "88v1-\($0)" }
+        case .departedEndpoint: [42, 44, 60, 299, 301, 303, 304, 307, 308, 333, 335].map { "88v1-\($0)" }
         case .previousEpochWithoutTasks: ["88v1-159"]
         case .partialEndpoints:
             [
-                22, 28, 32, 34, 42, 256, 257, 346, 347, 266, 267, 268, 279, 280, 281, 282, 283, 284, 285, 287, 289, 299,
+                22, 28, 32, 34, 42, 266, 267, 268, 279, 280, 281, 282, 283, 284, 285, 287, 289, 299,
                 301, 303, 312, 314, 316, 317, 319, 320, 333,
             ].map { "88v1-\($0)" }
         case .subtopologyTwice: ["88v1-148"]
@@ -76,6 +76,16 @@ enum StreamsDifference: CaseIterable {
             endpoint.standbyPartitions = merged(entries.flatMap(\.standbyPartitions))
             return endpoint
         }
+    }
+
+    private static func activePartitions(_ response: StreamsGroupHeartbeatResponse) -> Set<String> {
+        var found: Set<String> = []
+        for endpoint in response.partitionsByUserEndpoint ?? [] {
+            for topic in endpoint.activePartitions {
+                found.formUnion(topic.partitions.map { "\(endpoint.userEndpoint) \(topic.topic)-\($0)" })
+            }
+        }
+        return found
     }
 
     /// Applies a known difference to Kafka's recorded response, so that it can be compared with Martlet's.
@@ -114,6 +124,8 @@ enum StreamsDifference: CaseIterable {
         case .partialEndpoints where actual.partitionsByUserEndpoint == nil:
             recorded.endpointInformationEpoch = actual.endpointInformationEpoch
             recorded.partitionsByUserEndpoint = nil
+        case .partialEndpoints where activePartitions(actual).isStrictSuperset(of: activePartitions(recorded)):
+            recorded.partitionsByUserEndpoint = actual.partitionsByUserEndpoint
         case .plugIn: recorded.topologyDescriptionRequired = false
         default: break
         }

@@ -46,16 +46,26 @@ import Testing
         #expect(endpoints(response) == ["80 [[0, 1]]"])
     }
 
-    @Test func `endpoints are withheld while a task is between owners`() throws {
+    @Test func `a task between owners is listed at its next owner, also for a new member`() throws {
         let first = try join("a", port: 80)
-        let second = try join("b", port: 81)
-        var request = Heartbeat("a", 2, owned: [:])
-        request.endpointInformationEpoch = first.endpointInformationEpoch
-        let released = try coordinator.send(request).response
-        #expect(released.tasks?.count == 1 && endpoints(released) == nil)
-        #expect(released.endpointInformationEpoch == first.endpointInformationEpoch)
-        try coordinator.send(heartbeat(after: second))
-        #expect(endpoints(try coordinator.send(heartbeat(after: released)).response) == ["80 [[0]]", "81 [[1]]"])
+        try join("b", port: 81)
+        let revoking = try coordinator.send(heartbeat(after: first)).response
+        #expect(revoking.tasks?.count == 1 && endpoints(revoking) == ["80 [[0]]", "81 [[1]]"])
+        let joined = try join("c", port: 81)
+        #expect(endpoints(joined) == ["80 [[0]]", "81 [[1]]"])
+    }
+
+    @Test func `endpoints are withheld while a task has no next owner`() throws {
+        try join("a", port: 80)
+        let joined = try join("b", port: 81)
+        try coordinator.send(Heartbeat("a", 2, owned: [:]))
+        let next = heartbeat(after: try coordinator.send(heartbeat(after: joined)).response)
+        coordinator.configure("g", "streams.assignment.interval.ms", "1000")
+        try coordinator.send(Heartbeat("a", -1))
+        let early = try coordinator.send(next).response
+        #expect(endpoints(early) == nil && early.endpointInformationEpoch == next.endpointInformationEpoch)
+        coordinator.advance(.seconds(2))
+        #expect(endpoints(try coordinator.send(next).response) == ["81 [[0, 1]]"])
     }
 
     @Test func `an added partition is published although no task moves`() throws {
