@@ -257,6 +257,26 @@ def test_markers_do_not_count_as_messages(amqp):
     until(lambda: count(reader, "stream") == 2)
 
 
+def test_concurrent_commits_can_fill_a_queue_to_its_limit(amqp, channel):
+    """A message must not count twice while its commit ends, which a rejected last commit would show."""
+    workers = [transacted(amqp) for _ in range(6)]
+    commits_each = 3
+    limit = len(workers) * commits_each
+    declare(channel, "bounded", max_length=limit, overflow="reject-publish")
+    declare(channel, "plain")
+
+    def commit(worker):
+        for _ in range(commits_each):
+            for queue in ("bounded", "plain"):
+                publish(worker, queue, "message")
+            worker.tx_commit()
+
+    with concurrent.futures.ThreadPoolExecutor(len(workers)) as pool:
+        for _ in range(50):
+            list(pool.map(commit, workers))
+            assert channel.queue_purge("bounded").method.message_count == limit
+
+
 def test_concurrent_commits_do_not_exceed_a_length_limit(amqp, channel):
     declare(channel, "bounded", max_length=5, overflow="reject-publish-dlx",
             dead_letter_exchange="", dead_letter_routing_key="dead")

@@ -66,12 +66,6 @@ final class LogCommits {
         replica.log.producers.transactions.first.map { !CommitId.isCommitProducer($0.producerId) } ?? false
     }
 
-    /// The high watermark, if an open transaction hides messages below it.
-    var invisibleEnd: Offset? {
-        let end = replica.highWatermark
-        return replica.lastStableOffset < end ? end : nil
-    }
-
     /// When the oldest invisible batch was stored.
     var waitingSince: Instant? {
         batches.first { $0.end > replica.lastStableOffset }.flatMap { isHeldUpByKafkaClient ? nil : $0.since }

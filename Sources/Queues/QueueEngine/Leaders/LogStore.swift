@@ -345,8 +345,6 @@ final class LogStore: QueueStore {
 
     // MARK: Atomic commits
 
-    var invisibleEnd: Int64? { log.commits.invisibleEnd?.rawValue }
-
     var preparedCommits: [PreparedCommit] {
         get { cursor?.preparedCommits ?? [] }
         set { cursor?.preparedCommits = newValue }

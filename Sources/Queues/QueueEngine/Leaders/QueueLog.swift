@@ -18,6 +18,8 @@ import ReplicaManagement
 import Selectors
 
 final class QueueLog {
+    typealias AppendCompletion = (QueueAppendResult, _ storedAt: Offset?) -> Void
+
     /// Cached chunks per log. `QueueReadCache` limits the total over all logs.
     private static let maxChunks = (ofQueue: 3, ofStream: 4)
     /// Bytes per read. In-memory reads are cheap, so active queues divide `sharedReadBytes` among them. Streams use the
@@ -84,13 +86,13 @@ final class QueueLog {
             && engine.context.view.image.topics[queue.id]?.partitions[0]?.replicas.count == 1
     }
 
-    func append(_ batch: ByteSlice, completion: @escaping (QueueAppendResult) -> Void) {
+    func append(_ batch: ByteSlice, completion: @escaping AppendCompletion) {
         let operation = makeOperation { [self] outcome in
             if case .stored(let base, _, _) = outcome, let header = RecordBatch(batch)?.header {
                 // A cached batch would be delivered even if its commit is aborted.
                 if header.isTransactional { commits.add(header, storedAt: base) } else { cacheIfNext(batch, at: base) }
             }
-            completion(QueueLog.appendResult(outcome))
+            completion(QueueLog.appendResult(outcome), outcome.storedOffset)
         }
         start(operation, batch: batch)
     }
@@ -99,20 +101,20 @@ final class QueueLog {
     /// best-effort batch completes at that point instead.
     func appendForEarlyDelivery(
         _ batch: ByteSlice, isBestEffort: Bool, onDeliverable: @escaping () -> Void,
-        completion: @escaping (QueueAppendResult) -> Void
+        completion: @escaping AppendCompletion
     ) {
         guard deliversEarly, RecordBatch(batch)?.header.isTransactional == false else {
             return append(batch, completion: completion)
         }
         let isBestEffort = isBestEffort && unsyncedBatchCount < QueueLog.maxUnsyncedBatches
         let defersSync = isBestEffort && mayDeferSync()
-        var pendingCompletion: ((QueueAppendResult) -> Void)? = completion
+        var pendingCompletion: AppendCompletion? = completion
         // The operation lives until the sync, but the batch's memory is accounted for only until the write.
         var unwritten: ByteSlice? = batch
         let operation = makeOperation { [self] outcome in
             if let batch = unwritten.take(), case .stored(let base, _, _) = outcome { cacheIfNext(batch, at: base) }
             guard let completion = pendingCompletion.take() else { return unsyncedBatchCount -= 1 }
-            completion(QueueLog.appendResult(outcome))
+            completion(QueueLog.appendResult(outcome), outcome.storedOffset)
         }
         operation.defersSync = defersSync
         operation.onWritten = { [self] in
@@ -126,7 +128,7 @@ final class QueueLog {
             cacheIfNext(batch, at: header.baseOffset)
             guard isBestEffort else { return onDeliverable() }
             unsyncedBatchCount += 1
-            pendingCompletion.take()?(.stored)
+            pendingCompletion.take()?(.stored, header.baseOffset)
         }
         start(operation, batch: batch)
     }
@@ -356,5 +358,12 @@ final class QueueLog {
         waitingReads = []
         evictAll()
         if let growthWatch = growthWatch.take() { replica.unwatch(growthWatch) }
+    }
+}
+
+extension AppendOutcome {
+    fileprivate var storedOffset: Offset? {
+        guard case .stored(let offset, _, _) = self else { return nil }
+        return offset
     }
 }

@@ -67,7 +67,7 @@ final class StreamLeader: QueueLeader {
                 }
             }
         case .append(let number, let batch, _, _):
-            log.append(batch) { [self] result in
+            log.append(batch) { [self] result, _ in
                 traffic.countAppend(batch, result: result, at: engine.loop.now)
                 send(.appended(number: number, result))
             }

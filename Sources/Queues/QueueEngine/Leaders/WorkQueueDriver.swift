@@ -140,7 +140,9 @@ final class WorkQueueDriver: QueueLeader {
         case .requestReattach(let node):
             if let epoch { engine.peers.send(.reattachRequest(queue: queue.id, epoch), to: node) }
         case .append(let batch, let ticket):
-            append(batch, ticket: ticket) { [self] result in
+            append(batch, ticket: ticket) { [self] result, offset in
+                var ticket = ticket
+                ticket.offset = offset?.rawValue
                 machine.activeTraffic.countAppend(batch, result: result, at: engine.loop.now)
                 handle(.appended(ticket, result))
             }
@@ -175,8 +177,7 @@ final class WorkQueueDriver: QueueLeader {
         }
     }
 
-    private func append(_ batch: ByteSlice, ticket: WorkQueue.Append, completion: @escaping (QueueAppendResult) -> Void)
-    {
+    private func append(_ batch: ByteSlice, ticket: WorkQueue.Append, completion: @escaping QueueLog.AppendCompletion) {
         switch storage {
         case .log(let store):
             // Without consumers, waiting for the sync makes larger batches and delays nothing. Another broker would resend
@@ -197,7 +198,7 @@ final class WorkQueueDriver: QueueLeader {
             }
             // Block before confirming, or the confirm would release more messages.
             updateFlow()
-            completion(result)
+            completion(result, nil)
         }
     }
 

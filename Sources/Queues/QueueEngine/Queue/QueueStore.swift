@@ -77,8 +77,6 @@ package protocol QueueStore: AnyObject {
 
     // MARK: Atomic commits
 
-    /// The end of the stored messages, if an open transaction hides some of them.
-    var invisibleEnd: Int64? { get }
     /// See `QueueCursor.preparedCommits`.
     var preparedCommits: [PreparedCommit] { get set }
     /// See `QueueCursor.acceptedCommits`.
@@ -126,7 +124,6 @@ extension QueueStore {
     package var maxAcquired: Int { .max }
     package func acquireDiscarded(max count: Int) -> (ids: [Int64], reason: DeadLetter.Reason)? { nil }
     package func finishIteration() {}
-    package var invisibleEnd: Int64? { nil }
     package var preparedCommits: [PreparedCommit] {
         get { [] }
         set { precondition(newValue.isEmpty, "this store cannot prepare commits") }

@@ -185,8 +185,8 @@ extension WorkQueue {
         var batches = 0
         var count = 0
         var bytes = 0
-        /// Stored batches that are in or behind an open transaction. They count until the store's end reaches theirs.
-        var invisible: [(end: Int64, count: Int, bytes: Int)] = []
+        /// Stored batches that are in or behind an open transaction. They count until the store's end passes them.
+        var invisible: [(offset: Int64, count: Int, bytes: Int)] = []
         /// Each broker's last batch number. A temporary queue has no log to detect duplicates.
         var lastNumbers: [NodeId: Int64] = [:]
     }
@@ -238,7 +238,18 @@ extension WorkQueue {
     /// can take immediately bypass the limits, and `count` is negative while such capacity remains.
     private func backlogForAdmission(of byteCount: Int) -> (count: Int, bytes: Int)? {
         dispatch()
-        appends.invisible.removeAll { [end = store.end] in $0.end <= end }
+        // If another thread ends a transaction during the count, its messages count as both invisible and ready. The
+        // attempts are limited, because Kafka producers can move the end continuously.
+        for _ in 0..<3 {
+            let end = store.end
+            let backlog = countBacklog(adding: byteCount)
+            if store.end == end { return backlog }
+        }
+        return countBacklog(adding: byteCount)
+    }
+
+    private func countBacklog(adding byteCount: Int) -> (count: Int, bytes: Int)? {
+        appends.invisible.removeAll { [end = store.end] in $0.offset < end }
         let pendingCount = appends.invisible.reduce(appends.count) { $0 + $1.count }
         let pendingBytes = appends.invisible.reduce(appends.bytes) { $0 + $1.bytes }
         let threshold = settings.maxBytes - pendingBytes - byteCount
@@ -305,8 +316,8 @@ extension WorkQueue {
         appends.batches -= 1
         appends.count -= append.count
         appends.bytes -= append.bytes
-        if case .stored = result, append.count > 0, let end = store.invisibleEnd {
-            appends.invisible.append((end, append.count, append.bytes))
+        if case .stored = result, append.count > 0, let offset = append.offset, offset >= store.end {
+            appends.invisible.append((offset, append.count, append.bytes))
         }
         if case .stored = result, !store.isDurable { appends.lastNumbers[append.broker.node] = append.number }
         emit(.send(.appended(number: append.number, result), to: append.broker))
