@@ -10,6 +10,7 @@ import pytest
 from command_line import run_martlet
 from group_commands_fixtures import cluster, martlet  # noqa: F401
 from harness import BINARY
+from mirror_scenarios import batches
 
 
 def run(cluster, *args, data=None):
@@ -48,9 +49,11 @@ def test_instructions_per_record(cluster, tmp_path):
 def test_lag_times_and_offsets_do_not_read_whole_batches(cluster):
     partitions, count, start = 6, 800, int(time.time() * 1000) - 1_000_000
     martlet(cluster, "topic", "create", "t", "--partitions", str(partitions))
-    lines = [json.dumps({"partition": partition, "timestamp": start, "value": "x" * 1000})
-             for partition in range(partitions) for _ in range(count)]
-    martlet(cluster, "produce", "t", "--input", "json", "--batch-size", "1000000", "--linger", "20s", input="\n".join(lines))
+    # One command per partition: beyond its first MiB of read-ahead, the producer may send a batch before it is full.
+    for partition in range(partitions):
+        lines = [json.dumps({"partition": partition, "timestamp": start, "value": "x" * 1000})] * count
+        martlet(cluster, "produce", "t", "--input", "json", "--batch-size", "1000000", "--linger", "20s", input="\n".join(lines))
+        assert [batch.count for batch in batches(cluster, "t", partition)] == [count]
     martlet(cluster, "group", "reset", "g", "t", "--to-offset", str(count // 2), "--execute")
     before, started = bytes_read(cluster), time.time()
     report = json.loads(martlet(cluster, "offsets", "-g", "g", "--sample", "10ms", "-o", "json").stdout)[0]
