@@ -30,6 +30,7 @@ final class LogStore: QueueStore {
 
     private unowned let engine: LoopEngine
     let log: QueueLog
+    let invisible: InvisibleMessages
     private var cursor: QueueCursor?
     /// Stored upper bounds on the delivered offsets, which decide the `redelivered` flag after a failover.
     private(set) var reservation: DeliveryReservation?
@@ -50,6 +51,9 @@ final class LogStore: QueueStore {
         self.log = log
         self.possiblyDeliveredEnd = possiblyDeliveredEnd
         self.engine = engine
+        invisible = InvisibleMessages(log.replica, engine: engine) { [engine, id = log.queue.id] in
+            engine.leaders.markDue(id)
+        }
     }
 
     private var queue: QueueDefinition { log.queue }
@@ -125,6 +129,8 @@ final class LogStore: QueueStore {
     func hasMoreReady(than limit: Int) -> Bool { cursor?.hasMoreReady(than: limit) ?? false }
     var maxAcquired: Int { cursor?.maxAcquired ?? .max }
     var end: Int64 { cursor?.end ?? log.start }
+    var storedEnd: Int64 { invisible.end }
+    func invisibleSize() -> (count: Int, bytes: Int)? { invisible.size(from: end) }
 
     var reachedLimit: QueueLimit? {
         guard !log.isAwaitingMemory else { return .readMemory }

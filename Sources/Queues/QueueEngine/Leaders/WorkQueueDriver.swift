@@ -141,8 +141,9 @@ final class WorkQueueDriver: QueueLeader {
             if let epoch { engine.peers.send(.reattachRequest(queue: queue.id, epoch), to: node) }
         case .append(let batch, let ticket):
             append(batch, ticket: ticket) { [self] result, offset in
-                var ticket = ticket
-                ticket.offset = offset?.rawValue
+                if let offset, ticket.count > 0 {
+                    logStore?.invisible.setBodyBytes(ticket.bytes, ofBatchAt: offset.rawValue)
+                }
                 machine.activeTraffic.countAppend(batch, result: result, at: engine.loop.now)
                 handle(.appended(ticket, result))
             }

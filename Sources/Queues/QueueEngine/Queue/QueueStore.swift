@@ -48,6 +48,11 @@ package protocol QueueStore: AnyObject {
     var maxAcquired: Int { get }
     /// The ID of the next message to become ready.
     var end: Int64 { get }
+    /// The end of the stored messages, including those that are not ready yet. A batch can be below it before its append
+    /// completes.
+    var storedEnd: Int64 { get }
+    /// The number and size of the messages from `end` to `storedEnd`, or nil while unknown.
+    func invisibleSize() -> (count: Int, bytes: Int)?
 
     /// The next message to deliver.
     func first() -> MessageLookup
@@ -122,6 +127,8 @@ extension QueueStore {
     package var isCounting: Bool { false }
     package func hasMoreReady(than limit: Int) -> Bool { readyCount > limit }
     package var maxAcquired: Int { .max }
+    package var storedEnd: Int64 { end }
+    package func invisibleSize() -> (count: Int, bytes: Int)? { (0, 0) }
     package func acquireDiscarded(max count: Int) -> (ids: [Int64], reason: DeadLetter.Reason)? { nil }
     package func finishIteration() {}
     package var preparedCommits: [PreparedCommit] {

@@ -63,8 +63,6 @@ extension WorkQueue {
         /// The part of the length limits that the batch has reserved.
         var count = 0
         var bytes = 0
-        /// The offset of the batch, once a log has stored it.
-        var offset: Int64?
     }
 
     /// The ticket of a state write.

@@ -88,7 +88,7 @@ extension WorkQueue {
         case .checkCapacity(let demand):
             guard let backlog = backlogForAdmission(of: demand.bodyBytes) else { return false }
             guard !fits(demand, after: backlog) else { break }
-            guard !store.isCounting else { return false }
+            guard !store.isCounting, !mayCountAppendsTwice else { return false }
             reply.response.rejection = .full
         case .findMessage, .awaitVisible: preconditionFailure("this request does not involve the queue's state")
         case .prepare, .endCommit, .commit: preconditionFailure("the steps of a commit belong among the changes")
@@ -185,11 +185,15 @@ extension WorkQueue {
         var batches = 0
         var count = 0
         var bytes = 0
-        /// Stored batches that are in or behind an open transaction. They count until the store's end passes them.
-        var invisible: [(offset: Int64, count: Int, bytes: Int)] = []
+        /// The store's `storedEnd` before the first of these messages was appended.
+        var storedEnd: Int64 = 0
         /// Each broker's last batch number. A temporary queue has no log to detect duplicates.
         var lastNumbers: [NodeId: Int64] = [:]
     }
+
+    /// Whether a batch may count both as in flight and as stored, because its completion is still on the way. A rejection
+    /// must then wait for the batches in flight.
+    private var mayCountAppendsTwice: Bool { appends.count > 0 && store.storedEnd > appends.storedEnd }
 
     /// Whether the batch exceeds a limit only by a count that may be too high.
     private func mayWronglyReject(_ batch: ByteSlice) -> Bool {
@@ -223,6 +227,7 @@ extension WorkQueue {
             fitting.append(index)
         }
         guard rejected.isEmpty else {
+            guard !mayCountAppendsTwice else { return false }
             // The commit will be aborted, so its messages must not become dead letters either.
             if RecordBatch(batch)?.header.isTransactional == true { rejected = [] }
             reject(rejected, responding: .appended(number: number, .full(fittingIndices: fitting)), to: broker)
@@ -249,9 +254,11 @@ extension WorkQueue {
     }
 
     private func countBacklog(adding byteCount: Int) -> (count: Int, bytes: Int)? {
-        appends.invisible.removeAll { [end = store.end] in $0.offset < end }
-        let pendingCount = appends.invisible.reduce(appends.count) { $0 + $1.count }
-        let pendingBytes = appends.invisible.reduce(appends.bytes) { $0 + $1.bytes }
+        guard let invisible = settings.rejectsWhenFull ? store.invisibleSize() : (count: 0, bytes: 0) else {
+            return nil
+        }
+        let pendingCount = appends.count + invisible.count
+        let pendingBytes = appends.bytes + invisible.bytes
         let threshold = settings.maxBytes - pendingBytes - byteCount
         guard !isAwaitingReservation,
             let readyBytes = settings.maxBytes < .max ? store.readyByteCount(exactAbove: threshold) : 0
@@ -306,6 +313,7 @@ extension WorkQueue {
         if isRetry, appends.lastNumbers[append.broker.node] == append.number {
             return emit(.send(.appended(number: append.number, .stored), to: append.broker))
         }
+        if appends.count == 0, append.count > 0 { appends.storedEnd = store.storedEnd }
         appends.batches += 1
         appends.count += append.count
         appends.bytes += append.bytes
@@ -316,9 +324,6 @@ extension WorkQueue {
         appends.batches -= 1
         appends.count -= append.count
         appends.bytes -= append.bytes
-        if case .stored = result, append.count > 0, let offset = append.offset, offset >= store.end {
-            appends.invisible.append((offset, append.count, append.bytes))
-        }
         if case .stored = result, !store.isDurable { appends.lastNumbers[append.broker.node] = append.number }
         emit(.send(.appended(number: append.number, result), to: append.broker))
     }

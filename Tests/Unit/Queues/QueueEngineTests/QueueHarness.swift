@@ -99,8 +99,8 @@ final class FakeDurableStore: QueueStore {
     func close() {}
 }
 
-/// Each action returns the transcript of its effects. Broker N has the consumer N. Appends complete immediately; state
-/// writes and dead letters complete when the test says so.
+/// Each action returns the transcript of its effects. Broker N has the consumer N. Appends complete immediately, unless
+/// `delaysAppends` is set; state writes and dead letters complete when the test says so.
 final class QueueHarness {
     let memory: MemoryBudget
     let store: FakeDurableStore
@@ -111,6 +111,9 @@ final class QueueHarness {
     private(set) var moment = Moment(now: Instant(nanoseconds: 0), wallClock: Timestamp(milliseconds: 1_000_000))
     private var writes: [(WorkQueue.Flush, finishedCount: Int, commits: AcceptedCommits)] = []
     private var deadLetters: [PendingDeadLetter] = []
+    private var appends: [WorkQueue.Append] = []
+    /// Whether stored batches complete only in `finishAppends`.
+    var delaysAppends = false
     private var attachmentEpoch: Int64 = 0
     /// The largest change of the ready count in one event-loop iteration.
     var largestStep = 0
@@ -160,6 +163,8 @@ final class QueueHarness {
     func call(_ call: QueueCall, from node: Int32 = 1) -> [String] {
         run(queue.attachedBrokers[NodeId(node)].map { .call(call, from: $0) })
     }
+
+    func finishAppends() -> [String] { exchange(&appends, with: []).flatMap { run(.appended($0, .stored)) } }
 
     @discardableResult func finishWrites(isStored: Bool = true) -> [String] {
         exchange(&writes, with: []).flatMap { flush, finishedCount, commits in
@@ -214,7 +219,8 @@ final class QueueHarness {
         switch effect {
         case .append(let batch, let ticket):
             store.append(batch, at: moment.wallClock)
-            return run(.appended(ticket, .stored))
+            appends.append(ticket)
+            return delaysAppends ? [] : finishAppends()
         case .send(.deliver(_, _, let run), let broker):
             runLengths.append(run.entries.count)
             deliveries += run.entries.map { (broker.node.rawValue, $0.ref) }

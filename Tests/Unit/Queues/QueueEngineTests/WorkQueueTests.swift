@@ -138,6 +138,17 @@ private func number(_ value: Int64) -> FieldValue { .integer(value, typeCode: UI
         }
     }
 
+    @Test(arguments: ["x-max-length", "x-max-length-bytes"] as [ShortString])
+    func `a stored batch counts once while its completion is delayed`(limit: ShortString) throws {
+        let queue = try QueueHarness([limit: number(2), "x-overflow": text("reject-publish")])
+        queue.delaysAppends = true
+        #expect(queue.publish() == [])
+        #expect(queue.publish() == [])
+        #expect(queue.finishAppends() == ["confirm"])
+        #expect(queue.publish() == [])
+        #expect(queue.finishAppends() == ["confirm", "full, 0 would fit"])
+    }
+
     @Test func `a queue expires only while it is unused`() throws {
         let queue = try QueueHarness(["x-expires": number(1000)])
         queue.consume()

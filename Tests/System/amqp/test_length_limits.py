@@ -1,0 +1,48 @@
+"""`reject-publish` limits count the messages that an open transaction still hides from consumers."""
+import pytest
+from amqp_fixtures import amqp, connect, count, declare, make_amqp, publish  # noqa: F401
+from harness import until
+from mirror_fixtures import begin_transaction, produce, send
+from pika.exceptions import NackError
+
+# ruff: noqa: F811
+pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
+
+BODY = "x" * 1000
+
+
+def fill(broker):
+    """Returns the number of messages that the queue confirms before it rejects one."""
+    channel = connect(broker).channel()
+    channel.confirm_delivery()
+    for confirmed in range(20):
+        try:
+            publish(channel, "bounded", BODY)
+        except NackError:
+            return confirmed
+    pytest.fail("the queue rejected nothing")
+
+
+@pytest.mark.parametrize("limit", [{"max_length": 5}, {"max_length_bytes": 5900}], ids=["count", "bytes"])
+def test_hidden_messages_of_all_protocols_count_and_survive_a_restart(amqp, limit):
+    declare(connect(amqp).channel(), "bounded", overflow="reject-publish", **limit)
+    transaction = begin_transaction(amqp)
+    send(transaction, "queue.bounded", [BODY])
+    produce(amqp, "queue.bounded", [BODY] * 2)
+    assert fill(amqp) == 2
+    amqp.kill()
+    amqp.log.unlink()
+    amqp.start()
+    until(lambda: " started " in amqp.log.read_text())
+    assert fill(amqp) == 0
+    transaction.abort_transaction(60)
+    channel = connect(amqp).channel()
+    until(lambda: count(channel, "bounded") == 4)
+    assert fill(amqp) == 1
+
+
+def test_published_messages_behind_a_transaction_count_with_their_body_size(amqp):
+    declare(connect(amqp).channel(), "bounded", overflow="reject-publish", max_length_bytes=10_200)
+    transaction = begin_transaction(amqp)
+    send(transaction, "queue.bounded", ["small"])
+    assert fill(amqp) == 10
