@@ -22,7 +22,7 @@ enum GroupReset {
             --fence pauses an active group, waits for its members to revoke their partitions, resets the offsets
             and resumes the group. Members that do not revoke in time are removed so that they do not block the
             others; they rejoin if they are still alive. Kafka Streams repartition topics are rewound only if
-            you name them.
+            you name them, or use --to-group or --from-file.
 
             With --group or --all-groups, all arguments are topics. With --from-file and no arguments, the
             groups come from the file. If one of several groups fails, the command prints the error and
