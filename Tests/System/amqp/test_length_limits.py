@@ -1,8 +1,9 @@
 """`reject-publish` limits count the messages that an open transaction still hides from consumers."""
 import pytest
 from amqp_fixtures import amqp, connect, count, declare, make_amqp, publish  # noqa: F401
+from command_line import martlet
 from harness import until
-from mirror_fixtures import begin_transaction, produce, send
+from mirror_fixtures import begin_transaction, produce, producer, send
 from pika.exceptions import NackError
 
 # ruff: noqa: F811
@@ -46,3 +47,24 @@ def test_published_messages_behind_a_transaction_count_with_their_body_size(amqp
     transaction = begin_transaction(amqp)
     send(transaction, "queue.bounded", ["small"])
     assert fill(amqp) == 10
+
+
+def test_delayed_records_behind_a_transaction_do_not_count(amqp):
+    declare(connect(amqp).channel(), "bounded", overflow="reject-publish", max_length_bytes=10_200)
+    transaction = begin_transaction(amqp)
+    send(transaction, "queue.bounded", ["small"])
+    client = producer(amqp, linger_ms=0)
+    for _ in range(10):
+        send(client, "queue.bounded", ["later"], headers=[("martlet-delay", b"1h")])
+    assert fill(amqp) == 10
+
+
+def test_the_rest_of_a_partly_deleted_batch_counts(amqp):
+    declare(connect(amqp).channel(), "bounded", overflow="reject-publish", max_length=10)
+    transaction = producer(amqp, transactional_id="partly-deleted", linger_ms=60_000, transaction_timeout_ms=600_000)
+    transaction.list_topics("queue.bounded", 60)
+    transaction.init_transactions(60)
+    transaction.begin_transaction()
+    send(transaction, "queue.bounded", range(8))
+    martlet(amqp, "topic", "delete-records", "queue.bounded", "--before", "1", "--execute")
+    assert fill(amqp) == 3

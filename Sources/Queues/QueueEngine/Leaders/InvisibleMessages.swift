@@ -1,5 +1,5 @@
-// Counts the messages of a queue that are stored but not ready yet, because they are in or behind an open transaction,
-// or in the unreplicated tail of an earlier leader. They count toward a `reject-publish` limit.
+// Counts the messages of a queue that are below the high watermark but not ready yet, because they are in or behind an
+// open transaction. They count toward a `reject-publish` limit.
 //
 // The counts come from the batch headers in the log, so they cover all protocols and survive a leader change. A header
 // gives only the stored size of its batch, which the body size replaces if this leader has admitted the batch.
@@ -16,6 +16,7 @@ import Records
 final class InvisibleMessages {
     private struct Batch: Sendable {
         let offset: Int64
+        let end: Int64
         let count: Int
         var bytes: Int
     }
@@ -31,8 +32,6 @@ final class InvisibleMessages {
     private let replica: Partition
     private let engine: LoopEngine
     private let wake: () -> Void
-    /// The log end when this leader started.
-    private let inheritedEnd: Offset
     /// The batches below `scanEnd` that were invisible at the last count, oldest first.
     private var batches: Deque<Batch> = []
     private var total = (count: 0, bytes: 0)
@@ -45,11 +44,7 @@ final class InvisibleMessages {
         self.replica = replica
         self.engine = engine
         self.wake = wake
-        inheritedEnd = replica.log.endOffset
     }
-
-    /// See `QueueStore.storedEnd`.
-    var end: Int64 { max(replica.highWatermark, inheritedEnd).rawValue }
 
     func setBodyBytes(_ bytes: Int, ofBatchAt offset: Int64) {
         guard offset < scanEnd else { return bodyBytes[offset] = bytes }
@@ -58,17 +53,17 @@ final class InvisibleMessages {
         total.bytes += bytes - exchange(&batches[index].bytes, with: bytes)
     }
 
-    /// The messages from `start` to `end`. Returns nil if the log must be read first, and then wakes the queue.
+    /// The messages from `start` on. Returns nil if the log must be read first, and then wakes the queue.
     func size(from start: Int64) -> (count: Int, bytes: Int)? {
         guard !isReading else { return nil }
-        while let first = batches.first, first.offset < start {
+        while let first = batches.first, first.end <= start {
             batches.removeFirst()
             total.count -= first.count
             total.bytes -= first.bytes
         }
         scanEnd = max(scanEnd, start, replica.log.startOffset.rawValue)
         bodyBytes = bodyBytes.filter { $0.key >= scanEnd }
-        let end = end
+        let end = replica.highWatermark.rawValue
         for _ in 0..<InvisibleMessages.readsPerIteration where scanEnd < end {
             guard let scan = try? InvisibleMessages.scan(replica.log, offsets: scanEnd..<end, access: .memoryOnly)
             else {
@@ -77,9 +72,13 @@ final class InvisibleMessages {
             }
             add(scan)
         }
-        guard scanEnd < end else { return total }
-        wake()
-        return nil
+        guard scanEnd >= end else {
+            wake()
+            return nil
+        }
+        // DeleteRecords can remove the beginning of a batch.
+        let deletedCount = batches.first.map { min($0.count, Int(max(0, start - $0.offset))) } ?? 0
+        return (total.count - deletedCount, total.bytes)
     }
 
     private func scanOnPool(_ offsets: Range<Int64>) {
@@ -91,7 +90,7 @@ final class InvisibleMessages {
             isReading = false
             // Publishers must not wait for a damaged log, so each unreadable offset counts as a message. Delivery
             // reports the error.
-            let unreadable = Batch(offset: offsets.upperBound - 1, count: offsets.count, bytes: 0)
+            let unreadable = Batch(offset: offsets.lowerBound, end: offsets.upperBound, count: offsets.count, bytes: 0)
             add(scan ?? Scan(batches: [unreadable], end: offsets.upperBound))
             if !engine.isClosed { wake() }
         }
@@ -107,15 +106,18 @@ final class InvisibleMessages {
         scanEnd = scan.end
     }
 
-    /// Reads the first batch headers in `offsets`, omitting transaction markers.
+    /// Reads the first batch headers in `offsets`, omitting transaction markers and the empty batches that delayed
+    /// records leave.
     private static func scan(
         _ log: PartitionLog, offsets: Range<Int64>, access: DiskAccess
     ) throws(LogReadError) -> Scan {
         let found = try log.batches(
             from: Offset(offsets.lowerBound), limit: Offset(offsets.upperBound), maxRecords: 1000,
             maxBytes: bytesPerRead, access: access)
-        let batches = found.map(\.header).filter { !$0.isControl }.map {
-            Batch(offset: $0.baseOffset.rawValue, count: Int($0.recordCount), bytes: $0.byteCount)
+        let batches = found.map(\.header).filter { !$0.isControl && $0.recordCount > 0 }.map {
+            Batch(
+                offset: $0.baseOffset.rawValue, end: $0.nextOffset.rawValue, count: Int($0.recordCount),
+                bytes: $0.byteCount)
         }
         return Scan(batches: batches, end: found.last?.header.nextOffset.rawValue ?? offsets.upperBound)
     }

@@ -129,7 +129,7 @@ final class LogStore: QueueStore {
     func hasMoreReady(than limit: Int) -> Bool { cursor?.hasMoreReady(than: limit) ?? false }
     var maxAcquired: Int { cursor?.maxAcquired ?? .max }
     var end: Int64 { cursor?.end ?? log.start }
-    var storedEnd: Int64 { invisible.end }
+    var storedEnd: Int64 { log.replica.highWatermark.rawValue }
     func invisibleSize() -> (count: Int, bytes: Int)? { invisible.size(from: end) }
 
     var reachedLimit: QueueLimit? {

@@ -88,7 +88,8 @@ extension WorkQueue {
         case .checkCapacity(let demand):
             guard let backlog = backlogForAdmission(of: demand.bodyBytes) else { return false }
             guard !fits(demand, after: backlog) else { break }
-            guard !store.isCounting, !mayCountAppendsTwice else { return false }
+            let isFinal = isRejectionFinal()
+            guard isFinal, !store.isCounting else { return false }
             reply.response.rejection = .full
         case .findMessage, .awaitVisible: preconditionFailure("this request does not involve the queue's state")
         case .prepare, .endCommit, .commit: preconditionFailure("the steps of a commit belong among the changes")
@@ -185,15 +186,29 @@ extension WorkQueue {
         var batches = 0
         var count = 0
         var bytes = 0
-        /// The store's `storedEnd` before the first of these messages was appended.
+        /// No batch in flight is below this value of the store's `storedEnd`.
         var storedEnd: Int64 = 0
+        /// Until when a rejection waits for the batches in flight.
+        var rejectionDeadline: Instant?
         /// Each broker's last batch number. A temporary queue has no log to detect duplicates.
         var lastNumbers: [NodeId: Int64] = [:]
     }
 
-    /// Whether a batch may count both as in flight and as stored, because its completion is still on the way. A rejection
-    /// must then wait for the batches in flight.
-    private var mayCountAppendsTwice: Bool { appends.count > 0 && store.storedEnd > appends.storedEnd }
+    /// How long another thread may take to report that a batch is stored.
+    private static let maxCompletionDelay = Duration.milliseconds(500)
+
+    /// A batch counts both as in flight and as stored until its completion arrives, so a rejection waits for the batches
+    /// in flight if the store has grown. The wait is limited, because they may also be stuck behind a stalled follower.
+    private func isRejectionFinal() -> Bool {
+        let storedEnd = store.storedEnd
+        guard appends.count > 0, storedEnd > appends.storedEnd else { return true }
+        let deadline = appends.rejectionDeadline ?? now + WorkQueue.maxCompletionDelay
+        appends.rejectionDeadline = deadline
+        guard hasPassed(deadline) else { return false }
+        appends.rejectionDeadline = nil
+        appends.storedEnd = storedEnd
+        return true
+    }
 
     /// Whether the batch exceeds a limit only by a count that may be too high.
     private func mayWronglyReject(_ batch: ByteSlice) -> Bool {
@@ -227,7 +242,8 @@ extension WorkQueue {
             fitting.append(index)
         }
         guard rejected.isEmpty else {
-            guard !mayCountAppendsTwice else { return false }
+            let isFinal = isRejectionFinal()
+            guard isFinal else { return false }
             // The commit will be aborted, so its messages must not become dead letters either.
             if RecordBatch(batch)?.header.isTransactional == true { rejected = [] }
             reject(rejected, responding: .appended(number: number, .full(fittingIndices: fitting)), to: broker)
@@ -314,6 +330,7 @@ extension WorkQueue {
             return emit(.send(.appended(number: append.number, .stored), to: append.broker))
         }
         if appends.count == 0, append.count > 0 { appends.storedEnd = store.storedEnd }
+        if append.count > 0 { appends.rejectionDeadline = nil }
         appends.batches += 1
         appends.count += append.count
         appends.bytes += append.bytes

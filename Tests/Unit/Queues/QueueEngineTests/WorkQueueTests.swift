@@ -149,6 +149,15 @@ private func number(_ value: Int64) -> FieldValue { .integer(value, typeCode: UI
         #expect(queue.finishAppends() == ["confirm", "full, 0 would fit"])
     }
 
+    @Test func `a stalled append delays only the first rejection, and not until its timeout`() throws {
+        let queue = try QueueHarness(["x-max-length": number(1), "x-overflow": text("reject-publish")])
+        queue.delaysAppends = true
+        #expect(queue.publish() == [])
+        #expect(queue.publish() == [])
+        #expect(queue.wait(milliseconds: 1000) == ["full, 0 would fit"])
+        #expect(queue.publish() == ["full, 0 would fit"])
+    }
+
     @Test func `a queue expires only while it is unused`() throws {
         let queue = try QueueHarness(["x-expires": number(1000)])
         queue.consume()
