@@ -1,7 +1,11 @@
 """`reject-publish` limits count the messages that an open transaction still hides from consumers."""
+import concurrent.futures
+import errno
+
 import pytest
 from amqp_fixtures import amqp, connect, count, declare, make_amqp, publish  # noqa: F401
 from command_line import martlet
+from disk_faults import FaultyDisk
 from harness import until
 from mirror_fixtures import begin_transaction, produce, producer, send
 from pika.exceptions import NackError
@@ -68,3 +72,56 @@ def test_the_rest_of_a_partly_deleted_batch_counts(amqp):
     send(transaction, "queue.bounded", range(8))
     martlet(amqp, "topic", "delete-records", "queue.bounded", "--before", "1", "--execute")
     assert fill(amqp) == 3
+
+
+@pytest.fixture
+def uncached(make_amqp, tmp_path):
+    """A broker and its faulty disk, on which the log of the queue `bounded` is never in the page cache."""
+    disk = FaultyDisk(tmp_path, tmp_path)
+    disk.only("queue.bounded")
+    disk.looks_uncached = 1
+    return make_amqp(environment=disk.environment), disk
+
+
+def test_a_queue_far_from_its_limit_admits_publishes_while_reads_hang(uncached):
+    broker, disk = uncached
+    channel = connect(broker).channel()
+    channel.confirm_delivery()
+    declare(channel, "bounded", overflow="reject-publish", max_length=100)
+    transaction = begin_transaction(broker)
+    send(transaction, "queue.bounded", [BODY])
+    assert count(channel, "bounded") == 0
+    disk.reads_hang = 1
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        try:
+            pool.submit(publish, channel, "bounded", BODY, BODY).result(60)
+        finally:
+            disk.reads_hang = 0
+
+
+def test_hidden_bytes_count_again_after_a_read_error(uncached):
+    broker, disk = uncached
+    channel = connect(broker).channel()
+    channel.confirm_delivery()
+    declare(channel, "bounded", overflow="reject-publish", max_length_bytes=5900)
+    transaction = begin_transaction(broker)
+    send(transaction, "queue.bounded", [BODY] * 3)
+    assert count(channel, "bounded") == 0
+    disk.read_error = errno.EIO
+    publish(channel, "bounded", BODY)
+    disk.read_error = 0
+    assert fill(broker) == 1
+
+
+def test_messages_count_after_read_committed_hides_them_again(amqp):
+    channel = connect(amqp).channel()
+    channel.confirm_delivery()
+    declare(channel, "bounded", overflow="reject-publish", max_length=4)
+    martlet(amqp, "group", "set", "queue.bounded", "share.isolation.level=read_uncommitted")
+    transaction = begin_transaction(amqp)
+    send(transaction, "queue.bounded", [BODY] * 3)
+    until(lambda: count(channel, "bounded") == 3)
+    assert fill(amqp) == 1
+    martlet(amqp, "group", "set", "queue.bounded", "share.isolation.level=read_committed")
+    until(lambda: count(channel, "bounded") == 0)
+    assert fill(amqp) == 0

@@ -26,24 +26,27 @@ final class InvisibleMessages {
         let end: Int64
     }
 
+    private enum PoolRead { case idle, running, failed }
+
     private static let bytesPerRead = 1 << 20
     private static let readsPerIteration = 8
 
     private let replica: Partition
     private let engine: LoopEngine
-    private let wake: () -> Void
+    private let queueId: Uuid
     /// The batches below `scanEnd` that were invisible at the last count, oldest first.
     private var batches: Deque<Batch> = []
     private var total = (count: 0, bytes: 0)
     private var scanEnd: Int64 = 0
-    private var isReading = false
+    private var lastStart: Int64 = 0
+    private var poolRead = PoolRead.idle
     /// The body sizes of admitted batches from `scanEnd` on, by offset.
     private var bodyBytes: [Int64: Int] = [:]
 
-    init(_ replica: Partition, engine: LoopEngine, wake: @escaping () -> Void) {
+    init(_ replica: Partition, queueId: Uuid, engine: LoopEngine) {
         self.replica = replica
         self.engine = engine
-        self.wake = wake
+        self.queueId = queueId
     }
 
     func setBodyBytes(_ bytes: Int, ofBatchAt offset: Int64) {
@@ -55,7 +58,30 @@ final class InvisibleMessages {
 
     /// The messages from `start` on. Returns nil if the log must be read first, and then wakes the queue.
     func size(from start: Int64) -> (count: Int, bytes: Int)? {
-        guard !isReading else { return nil }
+        guard poolRead != .running else { return nil }
+        advance(to: start)
+        let end = replica.highWatermark.rawValue
+        // Publishers must not wait for a damaged log, so each unreadable offset counts as a message. Delivery reports
+        // the error.
+        let unreadableCount = poolRead == .failed ? Int(max(0, end - scanEnd)) : 0
+        if poolRead == .idle {
+            let isComplete = scanFromMemory(upTo: end)
+            guard isComplete else { return nil }
+        }
+        // DeleteRecords can remove the beginning of a batch.
+        let deletedCount = batches.first.map { min($0.count, Int(max(0, start - $0.offset))) } ?? 0
+        return (total.count - deletedCount + unreadableCount, total.bytes)
+    }
+
+    /// Forgets the batches that have become visible.
+    private func advance(to start: Int64) {
+        // A change of the group's isolation level can hide messages again.
+        if start < lastStart {
+            batches = []
+            total = (0, 0)
+            scanEnd = start
+        }
+        lastStart = start
         while let first = batches.first, first.end <= start {
             batches.removeFirst()
             total.count -= first.count
@@ -63,36 +89,34 @@ final class InvisibleMessages {
         }
         scanEnd = max(scanEnd, start, replica.log.startOffset.rawValue)
         bodyBytes = bodyBytes.filter { $0.key >= scanEnd }
-        let end = replica.highWatermark.rawValue
+    }
+
+    /// Returns false if the scan continues on the thread pool or in the next event-loop iteration.
+    private func scanFromMemory(upTo end: Int64) -> Bool {
         for _ in 0..<InvisibleMessages.readsPerIteration where scanEnd < end {
             guard let scan = try? InvisibleMessages.scan(replica.log, offsets: scanEnd..<end, access: .memoryOnly)
             else {
                 scanOnPool(scanEnd..<end)
-                return nil
+                return false
             }
             add(scan)
         }
-        guard scanEnd >= end else {
-            wake()
-            return nil
-        }
-        // DeleteRecords can remove the beginning of a batch.
-        let deletedCount = batches.first.map { min($0.count, Int(max(0, start - $0.offset))) } ?? 0
-        return (total.count - deletedCount, total.bytes)
+        if scanEnd < end { engine.leaders.markDue(queueId) }
+        return scanEnd >= end
     }
 
     private func scanOnPool(_ offsets: Range<Int64>) {
-        isReading = true
+        poolRead = .running
         engine.context.runOnPool(for: .reads) { [log = replica.log] in
             defer { log.unmapSegment(holding: Offset(offsets.lowerBound)) }
             return try? InvisibleMessages.scan(log, offsets: offsets, access: .mayBlock)
         } completion: { [self] (scan: Scan?) in
-            isReading = false
-            // Publishers must not wait for a damaged log, so each unreadable offset counts as a message. Delivery
-            // reports the error.
-            let unreadable = Batch(offset: offsets.lowerBound, end: offsets.upperBound, count: offsets.count, bytes: 0)
-            add(scan ?? Scan(batches: [unreadable], end: offsets.upperBound))
-            if !engine.isClosed { wake() }
+            guard !engine.isClosed else { return }
+            if let scan { add(scan) }
+            // A failure applies only to the publishes that are waiting now. Later ones try again.
+            poolRead = scan == nil ? .failed : .idle
+            engine.leaders.processNow(queueId)
+            if poolRead == .failed { poolRead = .idle }
         }
     }
 

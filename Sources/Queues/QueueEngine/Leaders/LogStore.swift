@@ -51,9 +51,7 @@ final class LogStore: QueueStore {
         self.log = log
         self.possiblyDeliveredEnd = possiblyDeliveredEnd
         self.engine = engine
-        invisible = InvisibleMessages(log.replica, engine: engine) { [engine, id = log.queue.id] in
-            engine.leaders.markDue(id)
-        }
+        invisible = InvisibleMessages(log.replica, queueId: log.queue.id, engine: engine)
     }
 
     private var queue: QueueDefinition { log.queue }

@@ -141,7 +141,7 @@ final class WorkQueueDriver: QueueLeader {
             if let epoch { engine.peers.send(.reattachRequest(queue: queue.id, epoch), to: node) }
         case .append(let batch, let ticket):
             append(batch, ticket: ticket) { [self] result, offset in
-                if let offset, ticket.count > 0 {
+                if let offset, ticket.count > 0, queue.settings.maxBytes < .max {
                     logStore?.invisible.setBodyBytes(ticket.bytes, ofBatchAt: offset.rawValue)
                 }
                 machine.activeTraffic.countAppend(batch, result: result, at: engine.loop.now)

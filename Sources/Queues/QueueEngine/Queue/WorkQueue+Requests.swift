@@ -86,7 +86,7 @@ extension WorkQueue {
         case .checkCapacity(let demand) where !store.hasSpace(for: demand): reply.response.rejection = .diskFull
         case .checkCapacity(let demand) where !settings.mayRejectPublishes || demand.count == 0: break
         case .checkCapacity(let demand):
-            guard let backlog = backlogForAdmission(of: demand.bodyBytes) else { return false }
+            guard let backlog = backlogForAdmission(of: (demand.count, demand.bodyBytes)) else { return false }
             guard !fits(demand, after: backlog) else { break }
             let isFinal = isRejectionFinal()
             guard isFinal, !store.isCounting else { return false }
@@ -216,7 +216,7 @@ extension WorkQueue {
         var demand = QueueDemand()
         demand.count = Int(header.recordCount)
         demand.recordBytes = batch.count
-        return backlogForAdmission(of: 0).map { !fits(demand, after: $0) } ?? true
+        return backlogForAdmission(of: (demand.count, 0)).map { !fits(demand, after: $0) } ?? true
     }
 
     /// Appends a batch if all of it fits the queue's limits. Otherwise stores nothing and reports which messages would
@@ -226,7 +226,7 @@ extension WorkQueue {
             emit(.send(.appended(number: number, .failed), to: broker))
             return true
         }
-        guard var (count, bytes) = backlogForAdmission(of: batch.count) else { return false }
+        guard var (count, bytes) = backlogForAdmission(of: (records.count, batch.count)) else { return false }
         var fitting: [Int] = []
         var fittingBytes = 0
         var rejected: [Record] = []
@@ -257,32 +257,37 @@ extension WorkQueue {
 
     /// The messages and body bytes that count against the limits, or nil while they are unknown. Messages that consumers
     /// can take immediately bypass the limits, and `count` is negative while such capacity remains.
-    private func backlogForAdmission(of byteCount: Int) -> (count: Int, bytes: Int)? {
+    private func backlogForAdmission(of added: (count: Int, bytes: Int)) -> (count: Int, bytes: Int)? {
         dispatch()
         // If another thread ends a transaction during the count, its messages count as both invisible and ready. The
         // attempts are limited, because Kafka producers can move the end continuously.
         for _ in 0..<3 {
             let end = store.end
-            let backlog = countBacklog(adding: byteCount)
+            let backlog = countBacklog(adding: added)
             if store.end == end { return backlog }
         }
-        return countBacklog(adding: byteCount)
+        return countBacklog(adding: added)
     }
 
-    private func countBacklog(adding byteCount: Int) -> (count: Int, bytes: Int)? {
-        guard let invisible = settings.rejectsWhenFull ? store.invisibleSize() : (count: 0, bytes: 0) else {
-            return nil
-        }
-        let pendingCount = appends.count + invisible.count
+    private func countBacklog(adding added: (count: Int, bytes: Int)) -> (count: Int, bytes: Int)? {
+        let deadLetterCount = settings.retriesDeadLetters ? deadLetters.count - deadLetters.inFlightCount : 0
+        let spareCount = settings.maxLength - readyCount - appends.count - deadLetterCount - added.count
+        guard let invisible = invisibleSize(exactAbove: spareCount) else { return nil }
         let pendingBytes = appends.bytes + invisible.bytes
-        let threshold = settings.maxBytes - pendingBytes - byteCount
+        let threshold = settings.maxBytes - pendingBytes - added.bytes
         guard !isAwaitingReservation,
             let readyBytes = settings.maxBytes < .max ? store.readyByteCount(exactAbove: threshold) : 0
         else { return nil }
-        let count =
-            readyCount + pendingCount - immediateCapacity
-            + (settings.retriesDeadLetters ? deadLetters.count - deadLetters.inFlightCount : 0)
+        let count = readyCount + appends.count + invisible.count + deadLetterCount - immediateCapacity
         return (count, count > 0 ? readyBytes + pendingBytes : 0)
+    }
+
+    /// A count up to `threshold` may be too high, so that a queue far from its limit need not read its log.
+    private func invisibleSize(exactAbove threshold: Int) -> (count: Int, bytes: Int)? {
+        guard settings.rejectsWhenFull else { return (0, 0) }
+        let end = store.end
+        let offsetCount = Int(max(0, store.storedEnd - end))
+        return settings.maxBytes == .max && offsetCount <= threshold ? (offsetCount, 0) : store.invisibleSize()
     }
 
     private func fits(_ demand: QueueDemand, after backlog: (count: Int, bytes: Int)) -> Bool {
