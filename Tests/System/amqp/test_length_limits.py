@@ -7,7 +7,7 @@ from amqp_fixtures import amqp, connect, count, declare, make_amqp, publish  # n
 from command_line import martlet
 from disk_faults import FaultyDisk
 from harness import until
-from mirror_fixtures import begin_transaction, produce, producer, send
+from mirror_fixtures import begin_transaction, produce, producer, send, values
 from pika.exceptions import NackError
 
 # ruff: noqa: F811
@@ -39,6 +39,7 @@ def test_hidden_messages_of_all_protocols_count_and_survive_a_restart(amqp, limi
     amqp.log.unlink()
     amqp.start()
     until(lambda: " started " in amqp.log.read_text())
+    until(lambda: len(values(amqp, "queue.bounded")) == 5)
     assert fill(amqp) == 0
     transaction.abort_transaction(60)
     channel = connect(amqp).channel()
