@@ -79,7 +79,8 @@ package final class Broker: Sendable {
         stallDetectors = replicas.local.directories.map {
             StallDetector(
                 $0, timeout: .milliseconds(node.configuration[BrokerKeys.diskStallTimeoutMs]),
-                clock: node.environment.clock, pool: node.environment.syncPool, logger: node.logger)
+                clock: node.environment.clock, pool: node.environment.syncPool.blocking(on: $0.path),
+                logger: node.logger)
         }
         if node.configuration.startupDefinitionsPath != nil {
             withState { $0.definitionsProblem = "the node is loading its AMQP definitions" }

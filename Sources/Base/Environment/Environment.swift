@@ -99,9 +99,14 @@ package protocol Pool: Sendable {
     /// Runs `body` for each index in `0..<count` on the calling thread and the pool, and blocks until all calls finish.
     /// Must not be called from an event loop or a pool thread.
     func forEach(_ count: Int, body: @escaping @Sendable (Int) -> Void)
+    /// This pool, for tasks that block on the disk of the log directory `path`. The simulator cannot suspend a running
+    /// task, so it must know in advance which tasks a hung disk holds up.
+    func blocking(on path: String) -> any Pool
 }
 
 extension Pool {
+    package func blocking(on path: String) -> any Pool { self }
+
     /// The default implementation runs sequentially on the calling thread.
     package func forEach(_ count: Int, body: @escaping @Sendable (Int) -> Void) {
         for index in 0..<count { body(index) }

@@ -146,6 +146,7 @@ package struct PartitionChange: Sendable {
         guard cluster.isElrEnabled, inSync.isEmpty, eligible.isEmpty, before.lastKnownEligible.count == 1,
             replicas.contains(before.lastKnownEligible[0]), cluster.isAcceptable(before.lastKnownEligible[0])
         else { return nil }
+        Coverage.mark("election: only the last known leader is left")
         return before.lastKnownEligible[0]
     }
 

@@ -162,6 +162,7 @@ package struct LogOutline: Hashable, Sendable {
     /// Returns the offset to which this log must be truncated, if `other.epoch` ends at `other.end` in the leader's
     /// log.
     func truncationOffset(from other: OffsetAndEpoch) -> Offset {
+        Coverage.mark("quorum: truncate a diverged log")
         let own = end(of: other.epoch)
         return own.epoch == other.epoch ? min(own.end, other.end) : own.end
     }

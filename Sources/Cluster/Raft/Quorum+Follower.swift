@@ -153,6 +153,7 @@ extension Quorum {
 
     /// Resets the log outline after snapshot `id` has replaced the log.
     mutating func snapshotInstalled(_ id: OffsetAndEpoch) {
+        Coverage.mark("quorum: install a snapshot")
         log = LogOutline(behind: id)
         commit(upTo: id.end)
     }

@@ -17,9 +17,9 @@ package final class DirectoryWork: Sendable {
     /// records.
     let staleSegments = Mutex<[Uuid: (base: Offset, since: Instant)]>([:])
 
-    init(_ environment: Environment) {
-        maintenance = environment.makeSeparatePool(for: .maintenance)
-        logChanges = environment.makeSeparatePool(for: .logChanges)
+    init(_ environment: Environment, path: String) {
+        maintenance = environment.makeSeparatePool(for: .maintenance).blocking(on: path)
+        logChanges = environment.makeSeparatePool(for: .logChanges).blocking(on: path)
     }
 
     /// Runs `work` on the maintenance queue, and then `completion` on `loop`, which must be the current loop.

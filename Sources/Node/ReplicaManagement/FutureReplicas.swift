@@ -431,6 +431,7 @@ package struct FutureReplicas: Sendable {
     private func restoreDirectory(_ id: TopicPartition, previous: LogDirectory, renamedSource: String)
         throws(StorageError)
     {
+        Coverage.mark("disk: undo the swap of a directory move")
         try takingOfflineOnError(previous) { () throws(StorageError) in
             try previous.rename(renamedSource, to: previous.directory(of: id))
         }
@@ -472,6 +473,7 @@ package struct FutureReplicas: Sendable {
         _ id: TopicPartition, directory: String, logDirectory: LogDirectory, image: ClusterImage,
         checkpoints: LogDirectory.Checkpoints
     ) throws(StorageError) {
+        Coverage.mark("disk: resume a directory move")
         let topicId: Uuid?
         do throws(StorageError) {
             topicId = try logDirectory.topicId(in: directory)

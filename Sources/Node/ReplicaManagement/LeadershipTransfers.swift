@@ -62,6 +62,7 @@ struct LeadershipTransfers {
     }
 
     private func logTransfer(_ request: Request) {
+        Coverage.mark("election: hand over to a more complete replica")
         service.node.logger.warning(
             "log", message: "another replica has the missing records; transferring leadership to it",
             fields: [("partition", "\(request.replica.id)"), ("leader", "\(request.target)")])

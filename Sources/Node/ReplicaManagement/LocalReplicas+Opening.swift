@@ -45,6 +45,7 @@ extension LocalReplicas {
                 if let other = image.topics[found] {
                     throw misplaced(id, in: directory, content: "a log of topic \(other.name)")
                 }
+                Coverage.mark("startup: a log belongs to a deleted topic of the same name")
                 ignore(id, in: directory, history: history, reason: "it belongs to a deleted topic of the same name")
                 return nil
             }
@@ -70,6 +71,7 @@ extension LocalReplicas {
     /// else the one loaded first. The other log is taken out of service, and deleted only if it has no segments.
     private func resolveDuplicateLog(of id: TopicPartition, topic: TopicImage, directory: LogDirectory) -> Bool {
         guard let existing = state.withLock({ $0.replicas[id] }), existing.directory !== directory else { return true }
+        Coverage.mark("startup: two directories have the same log")
         let assignedId = topic.partitions[id.partition]?.directory(of: localId)
         let isAssigned = directories.firstIndex { $0 === directory }.map { directoryIds[$0] == assignedId } ?? false
         if isAssigned { state.withLock { $0.replicas[id] = nil } }

@@ -30,6 +30,7 @@ extension LocalReplicas {
         else { return false }
         // Keep in-flight work on the old log from touching the new log's files.
         quarantined.log?.retire()
+        Coverage.mark("repair: replace a corrupt log")
         var random = RandomSourceGenerator(environment.random)
         let backupPath = try quarantined.logDirectory.renameStray(
             quarantined.logDirectory.directory(of: id), of: id, id: Uuid.random(using: &random))

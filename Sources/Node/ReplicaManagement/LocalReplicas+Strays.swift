@@ -57,6 +57,7 @@ extension LocalReplicas {
     private func renameStray(
         _ id: TopicPartition, directory: String, logDirectory: LogDirectory, unlessIn image: ClusterImage
     ) -> Bool {
+        Coverage.mark("startup: set a stray log aside")
         do throws(StorageError) {
             // A directory without a topic ID has no records either, so matching by name is safe.
             let topic = try logDirectory.topicId(in: directory).map { image.topics[$0] } ?? image.topic(named: id.topic)

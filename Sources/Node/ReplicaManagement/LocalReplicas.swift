@@ -174,11 +174,11 @@ package final class LocalReplicas: Sendable {
         maintenance = LogMaintenance(
             environment: environment, logger: logger, lastAlive: directories.compactMap(\.lastAlive).max())
         creationQueues = directories.map { _ in LimitedPool(environment.pool(for: .metadata), limit: 1) }
-        directoryWork = directories.map { _ in DirectoryWork(environment) }
+        directoryWork = directories.map { DirectoryWork(environment, path: $0.path) }
         syncs = directories.map { logDirectory in
             SyncQueue(
                 for: logDirectory.health, disk: logDirectory.disk, writeback: logDirectory.writeback,
-                pool: environment.syncPool, clock: environment.clock
+                pool: environment.syncPool.blocking(on: logDirectory.path), clock: environment.clock
             ) { partition, error in
                 logger.error(
                     "log", message: "cannot sync a log",

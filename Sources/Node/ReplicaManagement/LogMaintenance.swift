@@ -211,6 +211,7 @@ extension LocalReplicas {
         do throws(StorageError) {
             try writeCheckpoints(of: directory)
         } catch .file(let error) where error.kind == .noSpace {
+            Coverage.mark("log: delete indexes to make space for a checkpoint")
             for partition in trimmed {
                 _ = logFailure("cannot delete the indexes of old segments", id: partition.id) {
                     () throws(StorageError) in

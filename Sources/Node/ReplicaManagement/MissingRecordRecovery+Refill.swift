@@ -20,9 +20,11 @@ extension MissingRecordRecovery {
             local.futures.dropFuture(of: replica.id)
             let isTruncated = try modifyLogIfIdle(of: replica) { log throws(StorageError) in
                 guard startsOver else {
+                    Coverage.mark("repair: refill a log from its first gap")
                     _ = try log.truncate(to: missing.start)
                     return
                 }
+                Coverage.mark("repair: refill a log from its start")
                 try log.truncateReplicaFully(startingAt: min(missing.start, log.startOffset))
             }
             guard isTruncated else { return false }
@@ -70,6 +72,7 @@ extension MissingRecordRecovery {
             try removeMissingRecords(of: replica)
             return true
         }
+        Coverage.mark("repair: lead without the missing records")
         let now = local.environment.clock.now
         let isFilled = try modifyLogIfIdle(of: replica) { log throws(StorageError) in
             try accepted.write(to: log.directory, fileSystem: log.fileSystem)

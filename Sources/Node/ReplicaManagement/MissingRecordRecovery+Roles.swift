@@ -66,6 +66,7 @@ extension MissingRecordRecovery {
         }
         guard unverified.wasOutOfSync else {
             // The ISR membership predates the loss, or remains from a leadership transfer.
+            Coverage.mark("repair: an unverified replica is still in the ISR")
             local.reportAsLost(key)
             return false
         }
@@ -112,6 +113,7 @@ extension MissingRecordRecovery {
         let wasOutOfSync = previous?.isOutOfSync(local.localId) == true
         if isUnclean, wasOutOfSync, local.state.withLock({ $0.recovery.unverified[key] == nil }) {
             markUnverified([key])
+            Coverage.mark("election: an out-of-sync replica wins")
             local.state.withLock { $0.recovery.unverified[key]?.isLogIntact = true }
         }
         // Without eligible leader replicas, the controller keeps the last leader in the ISR whatever it has lost.

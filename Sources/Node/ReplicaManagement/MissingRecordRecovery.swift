@@ -197,6 +197,7 @@ package struct MissingRecordRecovery: Sendable {
                         || ((try? directory.topicId(of: id)) ?? topic.id) != topic.id,
                     let missing = MissingRecords([.zero..<end])
                 else { continue }
+                Coverage.mark("startup: a partition directory is missing")
                 recordMissing(
                     missing, of: id, topicId: topic.id, formerEnd: checkpoints.fingerprints?[id]?.end,
                     in: directory.directory(of: id))
@@ -213,6 +214,7 @@ package struct MissingRecordRecovery: Sendable {
             local.logger.error(
                 "log", message: "the log directory predates the node's last shutdown; its logs may be missing records",
                 fields: [("folder", directory.path), ("epoch", "\(epoch)"), ("last", "\(newest)")])
+            Coverage.mark("startup: a log directory is an old copy")
             markUnverified(local.allReplicas().filter { $0.directory === directory }.map(\.partition.key))
         }
     }

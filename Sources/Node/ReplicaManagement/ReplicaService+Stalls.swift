@@ -45,6 +45,7 @@ extension ReplicaService {
                 topicId: replica.topicId, partition: id.partition, directory: Uuid(high: ~actual.high, low: actual.low))
         }
         guard !assignments.isEmpty else { return }
+        Coverage.mark("disk: hand over the leaderships of a stalled directory")
         local.state.withLock { $0.pendingAssignments += assignments }
         sendDirectoryAssignments()
     }

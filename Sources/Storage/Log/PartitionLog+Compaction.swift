@@ -108,6 +108,7 @@ extension PartitionLog {
                 return try swapFiles(old, base: offsets.lowerBound, size: size, range: range, reclamation: reclamation)
             }
         } catch {
+            Coverage.mark("log: a compaction swap fails midway", if: hasBegun)
             if hasBegun { endMaintenance() }
             throw error
         }

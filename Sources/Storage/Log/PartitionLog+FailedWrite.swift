@@ -20,6 +20,7 @@ extension PartitionLog {
 
     /// Undoes a plan whose write failed, so that the next append begins at the published log end offset.
     package func rollBack(_ plan: AppendPlan) {
+        Coverage.mark("log: roll back a failed write")
         let createdPaths = plan.segments.map { $0.path(.log) }
         let isWritten = writer.withLock { writer in
             writer.producers.rollBack(to: plan.firstOffset, replaced: plan.replacedProducers)

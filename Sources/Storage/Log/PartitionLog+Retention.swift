@@ -156,6 +156,7 @@ extension PartitionLog {
         do throws(StorageError) {
             paths = try markDeleted(removed) { $0 < first }
         } catch {
+            Coverage.mark("log: a segment deletion fails midway")
             for segment in removed { segment.restorePaths() }
             throw error
         }

@@ -39,6 +39,7 @@ extension PartitionLog {
                 do throws(StorageError) {
                     try saveCheckpoints()
                 } catch {
+                    Coverage.mark("log: cannot checkpoint before a truncation")
                     guard error.isOutOfResources else { throw error }
                 }
                 if checkpointedIndexes == nil { try RecoveryCheckpoint.remove(in: directory, fileSystem: fileSystem) }
@@ -95,6 +96,7 @@ extension PartitionLog {
     /// Writes new files, because the reload shortens them while readers still map the old ones. After a failed write,
     /// the checkpoint does not match, and the reload scans the whole segment.
     private func recreate(_ indexes: [IndexCopy]) {
+        Coverage.mark("log: truncate above a recovery checkpoint")
         for (path, content) in indexes { try? fileSystem.open(path, mode: .replace).write([content], at: 0) }
     }
 

@@ -132,6 +132,7 @@ package struct RetentionClock: Sendable {
         let since = aheadSince ?? monotonic
         aheadSince = since
         guard monotonic - since >= RetentionClock.confirmationPeriod else { return Timestamp(milliseconds: expected) }
+        Coverage.mark("log: trust a clock jump after an hour")
         aheadSince = nil
         return wall
     }

@@ -30,6 +30,7 @@ struct FollowerPace: Hashable, Sendable {
             let copied = offset - start.end
             isOutpaced = copied > 0 && copied <= leaderEnd - start.leaderEnd
         }
+        Coverage.mark("follower: producers outpace it", if: isOutpaced)
         periodStart = Sample(time: now, end: offset, leaderEnd: leaderEnd)
     }
 

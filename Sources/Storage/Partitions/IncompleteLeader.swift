@@ -113,10 +113,12 @@ package struct IncompleteLeader: Sendable {
     package var decision: Decision {
         if let complete = mostComplete(of: peers.filter(isProvablyComplete)) { return .transferLeadership(complete.id) }
         let awaited = peers.filter { $0.response == .awaited }.map(\.id)
+        Coverage.mark("election: wait for a replica that may have more records", if: !awaited.isEmpty)
         guard awaited.isEmpty else { return .wait(for: awaited) }
         guard let best = mostComplete(of: candidates) else { return .lead }
         // The records may have been committed under a lower `min.insync.replicas`, which the high watermark reveals.
         let hasCommittedRecords = hasOnlyDamagedLog && best.report.position.end >= highWatermark
+        Coverage.mark("election: the only damaged log yields", if: hasCommittedRecords)
         return best.report.isMoreComplete(than: local) || hasCommittedRecords ? .transferLeadership(best.id) : .lead
     }
 

@@ -174,6 +174,7 @@ extension Partition {
             let end = target(log)
             // `truncate` cannot go below the first segment.
             if end < log.view.segments[0].base {
+                Coverage.mark("follower: truncate below the first segment")
                 try log.truncateReplicaFully(startingAt: end)
             } else {
                 _ = try log.truncate(to: end, saveCheckpoints: checkpoint)
@@ -260,6 +261,7 @@ extension Partition {
             try task.checkpoint()
             return (.done(end: log.endOffset), .release)
         } catch .file(let error) where !directory.isOffline && (isTruncated || log.needsTruncationRetry) {
+            Coverage.mark("follower: retry a truncation")
             return (.retrying(.file(error)), .repeat)
         } catch {
             return (.failed(error), .release)

@@ -29,6 +29,7 @@ extension Partition {
             if var initialState, initialState.offset > log.endOffset {
                 // A mirrored topic copies the original markers, and must keep the offsets of its source.
                 if state.withLock({ $0.allowedWriter }) != .clients { initialState.missingMarkers = [] }
+                Coverage.mark("repair: continue after the records in the bucket")
                 try log.resume(at: initialState, now: now)
                 raiseHighWatermark(to: initialState.offset)
             }

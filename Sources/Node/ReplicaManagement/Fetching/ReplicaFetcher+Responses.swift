@@ -62,6 +62,7 @@ extension ReplicaFetcher {
         // The batches before a damaged one are appended, so that the next fetch starts at the damage.
         let (batches, isDamaged) = validBatches(data.records)
         if isDamaged, batches.isEmpty {
+            Coverage.mark("follower: the leader sends a damaged batch")
             logError(entry, message: "the leader sent a damaged batch", fields: [("offset", "\(requested.offset)")])
             return backOff(id, epoch: entry.epoch)
         }
@@ -102,6 +103,7 @@ extension ReplicaFetcher {
         case .done, .outdated: break
         case .misplaced:
             if let base = baseOffsetBelowEnd(entry.replica.log, received: received) {
+                Coverage.mark("follower: the log start offset is inside a batch")
                 return restartLog(id, entry: entry, received: received, at: base)
             }
             let sent =
@@ -181,6 +183,7 @@ extension ReplicaFetcher {
     private func truncate(
         _ id: TopicIdPartition, entry: FollowedPartition, to target: @escaping @Sendable (PartitionLog) -> Offset
     ) {
+        Coverage.mark("follower: truncate a diverged log")
         let before = entry.replica.log.endOffset
         let committed = entry.replica.highWatermark
         followed[id]?.isTruncating = true
@@ -261,6 +264,7 @@ extension ReplicaFetcher {
                     self.followed[id]?.isTruncating = false
                     return self.backOff(id, epoch: entry.epoch)
                 }
+                Coverage.mark("follower: skip to the log start offset")
                 entry.replica.truncateFully(
                     startingAt: start, in: entry.epoch,
                     pool: self.service.local.work(in: entry.replica.directory).logChanges,
@@ -287,6 +291,7 @@ extension ReplicaFetcher {
             else {
                 return self.handleOffsetRequestFailure(id, entry: entry)
             }
+            Coverage.mark("follower: skip the records in tiered storage")
             entry.replica.reset(
                 at: beginning, in: entry.epoch, pool: self.service.local.work(in: entry.replica.directory).logChanges,
                 on: self.loop,

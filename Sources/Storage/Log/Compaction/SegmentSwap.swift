@@ -105,7 +105,9 @@ enum SegmentSwap {
     /// Completes or undoes interrupted swaps. Must be called before the log is loaded.
     static func recover(_ directory: String, fileSystem: any FileSystem) throws(StorageError) {
         guard let plan = try plan(directory, fileSystem: fileSystem) else { return }
+        Coverage.mark("startup: undo an interrupted compaction", if: !plan.unfinished.isEmpty)
         try remove(plan.unfinished, directory: directory, fileSystem: fileSystem)
+        Coverage.mark("startup: finish an interrupted compaction", if: !plan.bases.isEmpty)
         try remove(plan.replaced, directory: directory, fileSystem: fileSystem)
         for base in plan.bases {
             try rename(base, in: directory, from: SegmentFiles.swapSuffix, to: "", fileSystem: fileSystem)

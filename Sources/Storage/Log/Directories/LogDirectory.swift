@@ -349,6 +349,7 @@ package final class LogDirectory: Sendable {
         _ error: StorageError, name: String, unreadable: inout [UnreadableCheckpoint]
     ) throws(StorageError) {
         guard case .malformed(_, let reason) = error else { throw error }
+        Coverage.mark("startup: a checkpoint is unreadable")
         unreadable.append(UnreadableCheckpoint(name: name, reason: reason))
     }
 

@@ -90,6 +90,7 @@ package final class StallDetector: Sendable {
         }
         let fields = [("folder", directory.path)]
         if isStalled, !wasStalled {
+            Coverage.mark("disk: a directory stalls")
             logger.error(
                 "log", message: "log directory is stalled: its disk is not responding; check the disk",
                 fields: fields + [("timeout", "\(timeout.wholeMilliseconds) ms")], bypassRateLimit: true)

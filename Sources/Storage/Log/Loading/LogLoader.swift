@@ -101,6 +101,7 @@ package struct LogLoader {
             try removeLocalCopies(&files)
         } else if mayBeInBucket, !files.needsBucketCheck, let startOffset, startOffset < files.logs.first ?? .zero {
             // The first segments are lost. If the log started after them, their objects would be deleted too.
+            Coverage.mark("startup: a tiered log has lost its first segments")
             files.hasRemoteRecords = true
         }
         if mayBeInBucket, files.logs.isEmpty {
@@ -117,12 +118,14 @@ package struct LogLoader {
     /// segment was created.
     private mutating func removeLocalCopies(_ files: inout PartitionFileListing) throws(StorageError) {
         guard !files.logs.isEmpty else {
+            Coverage.mark("startup: undo an interrupted reset of a tiered log")
             files.hasRemoteRecords = false
             return try remove(TieringMarkerFiles.localStartName)
         }
         let start = try TieringMarkerFiles.localStart(in: directory, fileSystem: fileSystem)
         guard files.logs.contains(start) else { return }
         for base in files.logs where base < start {
+            Coverage.mark("startup: finish removing an uploaded segment")
             for kind in SegmentFileKind.allCases { try remove(SegmentFiles.name(base, kind: kind)) }
         }
         files.logs.removeAll { $0 < start }
@@ -153,6 +156,7 @@ package struct LogLoader {
                 try endCompactedTransactions(before: base)
             }
             if let producers, !segments.isEmpty, !files.snapshots.contains(base) {
+                Coverage.mark("startup: recreate a producer snapshot")
                 missingSnapshots.append((base, producers))
             }
             // A trusted segment is not replayed, so the state from an earlier scan ends here.
@@ -179,6 +183,7 @@ package struct LogLoader {
             // A crash lost records below the log start offset, which were due for deletion anyway. Start the log at
             // that offset so that no offset is reused. Keep the segments as backups, in case the checkpointed log start
             // offset is wrong.
+            Coverage.mark("startup: the log ends below its start offset")
             try moveSegmentsToBackup(files.logs.prefix(segments.count))
             for offset in files.snapshots { try remove(SegmentFiles.name(offset, kind: .producerSnapshot)) }
             files.snapshots = []
@@ -260,6 +265,7 @@ package struct LogLoader {
         for marker in entries where marker.name.hasSuffix(CheckpointFile.temporarySuffix) {
             let name = String(marker.name.dropLast(CheckpointFile.temporarySuffix.count))
             guard SegmentFiles.parse(name)?.kind == .offsetIndex else { continue }
+            Coverage.mark("startup: repeat an interrupted index rebuild")
             try remove(name)
             entries.removeAll { $0.name == name }
         }
@@ -288,6 +294,7 @@ package struct LogLoader {
     /// Removes index files that have no .log file. A crash during segment deletion can leave them behind.
     private mutating func removeOrphans(_ kinds: [Offset: Set<SegmentFileKind>]) throws(StorageError) {
         for (base, present) in kinds.sorted(by: { $0.key < $1.key }) where !present.contains(.log) {
+            Coverage.mark("startup: remove an index without a segment", if: present != [.producerSnapshot])
             for kind in SegmentFileKind.allCases where kind != .producerSnapshot && present.contains(kind) {
                 try remove(SegmentFiles.name(base, kind: kind))
             }
@@ -363,9 +370,11 @@ package struct LogLoader {
         var start = ScanStart(tail: LogTail(at: base))
         if let checkpoint {
             if files.indexed.contains(base), let resumed = try resume(from: checkpoint.state, file: file, size: size) {
+                Coverage.mark("startup: resume at a recovery checkpoint")
                 start = resumed
                 start.checkpointed = (resumed.tail.segmentSize, checkpoint.fileSize)
             } else {
+                Coverage.mark("startup: a recovery checkpoint does not match its segment")
                 try remove(RecoveryCheckpoint.fileName)
             }
         } else if isDurable {
@@ -483,6 +492,7 @@ package struct LogLoader {
         // come from compaction of this log or the leader's.
         let hasGap = next.map { $0 > tail.endOffset && tail.endOffset >= recoveryPoint } ?? false
         let isTorn = scanner.cause != nil || (hasGap && !isClean && unsynced == .uncertain)
+        Coverage.mark("startup: truncate at a gap between segments", if: isTorn && scanner.cause == nil)
         if let next, !isTorn {
             if needsMarker, marker == nil { marker = try createRebuildMarker(for: base) }
             try seal(segment, tail: tail)
@@ -544,12 +554,14 @@ package struct LogLoader {
                 try BatchSearch.firstValidBatch(in: file, range: position + 1..<size, offsets: offset..<Offset(.max))
                 != nil
         }
+        Coverage.mark("startup: a batch is corrupt", if: isDamage)
         if isDamage { throw .corrupt(path: file.path, position: position, reason: "offset \(offset): \(cause)") }
     }
 
     private mutating func truncateTornEnd(
         _ file: any File, at position: Int, size: Int, offset: Offset, cause: DamageCause
     ) throws(StorageError) {
+        Coverage.mark("startup: truncate a torn write")
         recovery.cause = cause
         recovery.truncatedBytes += size - position
         let backups = DamageBackups(directory, fileSystem: fileSystem)
@@ -565,6 +577,7 @@ package struct LogLoader {
             try segment.writeIndexes(endingWith: tail.nextTimeEntry())
         }
         guard written == nil else { return segment.seal() }
+        Coverage.mark("startup: no space for a rebuilt index")
         segment.abandonIndexFiles()
         hasRemovedFiles = true
     }
@@ -639,6 +652,7 @@ package struct LogLoader {
     /// that segment ends, was taken before the compaction.
     private mutating func endCompactedTransactions(before base: Offset) throws(StorageError) {
         guard isClean || base <= recoveryPoint, producers?.oldestOpenTime != nil else { return }
+        Coverage.mark("startup: a transaction spans scanned segments")
         let snapshot = try newestSnapshot([base], upTo: base)
         if snapshot.offset == base { producers?.endTransactions(missingFrom: snapshot.states) }
     }

@@ -138,6 +138,7 @@ package struct LogVerification {
                     reason: "\(context); valid batches follow in \(path)")
             }
         }
+        Coverage.mark("startup: truncate a torn metadata write")
         try file.storage.truncate(to: tornWrite.position)
         try file.storage.sync()
         return tornWrite
