@@ -13,6 +13,7 @@ SEEDS ?= 1000
 # The first seed for `make simulate`. It is random by default, and is printed.
 SEED ?= $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
 FUZZ_SECONDS ?= 60
+MINUTES ?= 10
 
 .PHONY: help
 help: ## List the targets
@@ -93,6 +94,16 @@ bench: ## Benchmark the broker against a C baseline; PART=name runs one benchmar
 simulate: install-libraries ## Simulate SEEDS seeds starting at SEED; ONLY=name selects a scenario, TRACE=1 prints every event
 	@Tools/scripts/build release --product simulate
 	@stdbuf -oL .build/release/simulate --seeds $(SEEDS) --from $(SEED) --rate --revision "$$(git describe --always --dirty 2>/dev/null || echo unknown)" $(if $(TRACE),--trace) $(if $(ONLY),--only $(ONLY))
+
+.PHONY: search
+search: install-libraries ## Search for faults with random seeds for MINUTES minutes; ONLY=name selects a scenario, JOBS=n the cores
+	@Tools/scripts/build search --product simulate
+	@Tools/scripts/search --minutes $(MINUTES) $(if $(JOBS),--jobs $(JOBS)) $(ONLY)
+
+.PHONY: replay
+replay: install-libraries ## Print every event of the scenario ONLY=name with SEED=n
+	@Tools/scripts/build search --product simulate >&2
+	@stdbuf -oL .build/search/debug/simulate --seeds 1 --from $(SEED) --trace --only "$(ONLY)"
 
 .PHONY: fuzz
 fuzz: ## Fuzz decoders and parsers, FUZZ_SECONDS seconds each

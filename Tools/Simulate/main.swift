@@ -1,7 +1,8 @@
 // The simulator's command line. Runs every scenario for each seed, and prints each violation with the command that
 // replays it. The same seeds print the same text, except for the timing that `--rate` adds. With `--seconds`, no seed
-// starts after that time. `--list` prints the scenario names.
+// starts after that time. `--list` prints the scenario names, and `--marks` the coverage marks that were reached.
 
+import Basics
 import Glibc
 import Simulation
 
@@ -12,7 +13,8 @@ var showsTrace = false
 var only: String?
 var endsWithFailure = false
 var showsRate = false
-var revision = "unknown"
+var showsMarks = false
+var revision: String?
 var rest = CommandLine.arguments.dropFirst()
 while let argument = rest.popFirst() {
     switch argument {
@@ -25,6 +27,7 @@ while let argument = rest.popFirst() {
     case "--trace": showsTrace = true
     case "--only": only = rest.popFirst()
     case "--until-failure": endsWithFailure = true
+    case "--marks": showsMarks = true
     case "--rate": showsRate = true
     case "--revision": revision = rest.popFirst() ?? revision
     default:
@@ -32,7 +35,7 @@ while let argument = rest.popFirst() {
         print(
             """
             simulate [--seeds N] [--from SEED] [--seconds N] [--trace] [--only \(names)] [--until-failure] [--rate] \
-            [--revision REVISION]
+            [--marks] [--revision REVISION]
             simulate --list
             """)
         exit(2)
@@ -62,10 +65,11 @@ for seed in from..<from + seeds {
         simulatedSeconds += outcome.simulatedSeconds
         if showsTrace { for line in outcome.trace { print(line) } }
         print(" events \(outcome.events) trace \(String(outcome.traceHash, radix: 16))")
+        if let exemption = outcome.exemption { print("seed \(seed) EXEMPT \(exemption)") }
         for violation in outcome.violations {
             print("seed \(seed) VIOLATION \(kind.name): \(violation)")
-            print("revision: \(revision)")
-            print("replay: make simulate ONLY=\(kind.name) SEEDS=1 SEED=\(seed) TRACE=1")
+            if let revision { print("revision: \(revision)") }
+            print("replay: make replay ONLY=\(kind.name) SEED=\(seed)")
         }
         isGood = isGood && outcome.violations.isEmpty
     }
@@ -74,6 +78,7 @@ for seed in from..<from + seeds {
     if endsWithFailure, failed > 0 { break }
     if let timeLimit, ContinuousClock.now - start >= timeLimit { break }
 }
+if showsMarks { for mark in Coverage.reached { print("reached \(mark)") } }
 print("\(passed) passed, \(failed) failed")
 if showsRate {
     let seconds = Double(clock()) / Double(CLOCKS_PER_SEC)

@@ -232,6 +232,8 @@ package enum ProduceAndFetch {
         package var traceHash: UInt64
         package var events: Int
         package var simulatedSeconds: Double
+        /// The documented limit at which the run ended early.
+        package var exemption: String?
     }
 
     package static func run(seed: UInt64) -> SimulationOutcome {

@@ -48,6 +48,10 @@ final class ClusterProducer: ClusterClientProcess {
     /// Partitions with a recently acknowledged record.
     private(set) var recent: Set<TopicPartition> = []
     var isEnding = false
+    /// Without it, records have only a value.
+    var source: RecordSource?
+    /// With 1, acknowledged records may be lost.
+    var acks: Int16 = -1
 
     private var settings: ProducerSettings {
         var settings = ProducerSettings()
@@ -55,6 +59,9 @@ final class ClusterProducer: ClusterClientProcess {
         settings.deliveryTimeout = .seconds(20)
         settings.requestTimeout = .seconds(3)
         settings.linger = .milliseconds(5)
+        settings.acks = acks
+        // A batch must fit into the smallest segment.
+        settings.batchBytes = 900
         return settings
     }
 
@@ -71,36 +78,45 @@ final class ClusterProducer: ClusterClientProcess {
         guard !isEnding else { return }
         let known = partitions()
         if !known.isEmpty, inFlight < 40 {
-            for _ in 0..<simulator.number(in: 1...3) { send(known[simulator.number(in: 0...known.count - 1)]) }
+            for _ in 0..<simulator.number(in: 1...3) {
+                let partition = known[simulator.number(in: 0...known.count - 1)]
+                for _ in 0..<(source?.nextBurst() ?? 1) { send(partition) }
+            }
         }
-        onLoop(after: 20_000_000 + simulator.delay(upTo: 250_000)) { self.produceNext(partitions) }
+        onLoop(after: 20_000_000 + simulator.delay(upTo: source == nil ? 250_000 : 500_000)) {
+            self.produceNext(partitions)
+        }
     }
 
     private func send(_ partition: TopicPartition) {
         let value = "\(name)/\(next)"
         next += 1
         inFlight += 1
-        let record = ProducerRecord(partition: partition.partition, value: ByteSlice(Array(value.utf8)))
+        let record =
+            source?.next(value, for: partition)
+            ?? ProducerRecord(partition: partition.partition, value: ByteSlice(Array(value.utf8)))
         producer.send(record, to: partition.topic) { [self] result in
             inFlight -= 1
             switch result {
             case .success(let delivery):
                 simulator.addTrace("acknowledged \(value) \(partition)@\(delivery.offset)")
                 recent.insert(partition)
-                oracle.acknowledge(value, in: partition, at: delivery.offset.rawValue)
+                guard acks == -1 else { return }
+                oracle.acknowledge(record.value == nil ? "" : value, in: partition, at: delivery.offset.rawValue)
             case .failure(let error): simulator.addTrace("\(value) failed: \(error)")
             }
         }
     }
 }
 
-/// Reads partitions from their beginning, in order and without a hole but for what was deleted.
+/// Reads partitions from their beginning.
 final class ClusterConsumer: ClusterClientProcess {
     private lazy var consumer = Consumer(client, settings: settings)
-    /// The contiguous values read from each partition.
-    private(set) var values: [TopicPartition: [String]] = [:]
-    /// The offset of the first entry in `values`.
-    private(set) var starts: [TopicPartition: Int64] = [:]
+    /// The records read from each partition since its last offset reset.
+    private(set) var records: [TopicPartition: [(offset: Int64, value: String)]] = [:]
+    /// The offsets that `records` cover.
+    private(set) var offsets: [TopicPartition: Range<Int64>] = [:]
+    var readsCommitted = false
     /// Partitions whose end was reached, with that end.
     private(set) var ends: [TopicPartition: Int64] = [:]
 
@@ -109,19 +125,32 @@ final class ClusterConsumer: ClusterClientProcess {
         settings.fetchWait = .milliseconds(300)
         settings.maxPartitionBytes = 4000
         settings.outOfRange = .nearest
+        settings.readsCommitted = readsCommitted
         return settings
     }
 
     /// The next offset to read, or nil if the partition is not assigned.
-    func next(_ partition: TopicPartition) -> Int64? {
-        values[partition].map { (starts[partition] ?? 0) + Int64($0.count) }
+    func next(_ partition: TopicPartition) -> Int64? { offsets[partition]?.upperBound }
+
+    /// Checks that the consumer has skipped exactly the records that it must or may skip.
+    func check(_ partition: TopicPartition, against history: RecordHistory) {
+        guard let range = offsets[partition] else { return }
+        let read = Set(records[partition, default: []].map(\.offset))
+        for entry in history.entries(from: Offset(range.lowerBound), to: Offset(range.upperBound)) {
+            let isHidden = entry.record.isMarker || (readsCommitted && entry.isAborted)
+            if read.contains(entry.record.offset.rawValue) {
+                if isHidden { oracle.recordViolation("C7 \(name) was given \(entry.record) of \(partition)") }
+            } else if !isHidden, !history.mayCompactAway(entry) {
+                oracle.recordViolation("I10 \(name) was not given \(entry.record) of \(partition)")
+            }
+        }
     }
 
     func assign(_ partitions: [TopicPartition]) {
         onLoop {
             if self.consumer.onEvent == nil { self.consumer.onEvent = { [weak self] event in self?.handle(event) } }
             for partition in partitions {
-                self.values[partition] = []
+                self.offsets[partition] = 0..<0
                 self.consumer.assign(partition, from: .zero)
             }
         }
@@ -135,16 +164,22 @@ final class ClusterConsumer: ClusterClientProcess {
         case .end(let partition, let end): ends[partition] = end.rawValue
         case .reset(let partition, let from, let to):
             simulator.addTrace("\(name) goes on in \(partition) at \(to) instead of \(from)")
-            if to < from { oracle.recordViolation("\(name) moved in \(partition) from \(from) to \(to)") }
+            if to < from, !oracle.deleted.contains(partition.topic) {
+                oracle.recordViolation("\(name) moved in \(partition) from \(from) to \(to)")
+            }
             oracle.checkLogStart(partition, at: to.rawValue, by: name)
-            starts[partition] = to.rawValue
-            values[partition] = []
+            offsets[partition] = to.rawValue..<to.rawValue
+            records[partition] = []
         case .failed(let partition, let error):
             if oracle.deleted.contains(partition.topic) {
                 return simulator.addTrace("\(name) reads \(partition) no more: \(error)")
             }
             oracle.recordViolation("\(name) cannot read \(partition): \(error)")
         }
+    }
+
+    private func advance(_ partition: TopicPartition, to offset: Offset) {
+        offsets[partition] = offsets[partition].map { min($0.lowerBound, offset.rawValue)..<offset.rawValue }
     }
 
     private func read(_ records: FetchedRecords) {
@@ -155,8 +190,10 @@ final class ClusterConsumer: ClusterClientProcess {
                 let value = String(decoding: record.value?.array ?? [], as: UTF8.self)
                 let expected = next(partition) ?? 0
                 oracle.recordRead(value, in: partition, at: record.offset.rawValue, by: name, expected: expected)
-                values[partition, default: []].append(value)
+                self.records[partition, default: []].append((record.offset.rawValue, value))
+                advance(partition, to: record.offset + 1)
             }
+            advance(partition, to: records.next)
         } catch {
             oracle.recordViolation("\(name): \(error)")
         }

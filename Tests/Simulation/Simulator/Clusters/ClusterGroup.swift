@@ -85,7 +85,7 @@ private final class ClusterMember: ClusterClientProcess {
     }
 
     private var settings: GroupConsumerSettings {
-        var settings = GroupConsumerSettings(group: ClusterGroup.id, topics: ["t0"])
+        var settings = GroupConsumerSettings(group: ClusterGroup.id, topics: [ClusterGroup.topic])
         settings.groupProtocol = groupProtocol
         settings.assignors = assignors
         settings.sessionTimeout = .seconds(6)
@@ -159,6 +159,8 @@ private final class ClusterMember: ClusterClientProcess {
 /// Starts, stops and restarts the group's members.
 final class ClusterGroup {
     static let id = "g"
+    /// The first topic, which is never deleted.
+    static let topic = "t0"
 
     private let internet: VirtualInternet
     private let oracle: ClusterOracle
@@ -213,11 +215,11 @@ final class ClusterGroup {
 
     /// What is still to be delivered or committed, of partitions that end at `ends`; nil if nothing is.
     func unsettled(_ ends: [TopicPartition: Int64], committed: [TopicPartition: Int64]) -> String? {
-        for (partition, end) in ends.sorted(by: { $0.key < $1.key }) where partition.topic == "t0" {
+        for (partition, end) in ends.sorted(by: { $0.key < $1.key }) where partition.topic == ClusterGroup.topic {
             if commits.prefix(partition) < end {
                 return "\(partition) is delivered up to \(commits.prefix(partition)) of \(end)"
             }
-            if committed[partition] ?? 0 != end {
+            if committed[partition] ?? 0 != end, oracle.deletions.bound(partition) < end {
                 return "\(partition) is committed at \(committed[partition] ?? -1) of \(end)"
             }
         }

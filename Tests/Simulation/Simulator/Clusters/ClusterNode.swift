@@ -1,6 +1,8 @@
 // A node of the cluster scenario and its faults: graceful shutdown, crash, power loss, disk replacement, pauses,
 // slowness, and a full or failing disk. A stopped node restarts automatically.
 
+import Partitions
+import Log
 import Basics
 import Broker
 import ClusterImage
@@ -41,10 +43,19 @@ final class ClusterNode {
     private var isBeingUnregistered = false
     /// How many processes it has had.
     private(set) var startCount = 0
-    /// A part of its data was taken away, and is not known to be back.
-    private(set) var hasGaps = false
-    /// What its disk lacks at the next start.
-    var loss: DirectoryLoss?
+    /// Files were or will be changed while the node is down, and it has not yet rejoined all its ISRs.
+    private(set) var hasChangedFiles = false
+    private var fileChange: (() -> Void)?
+    /// The logs that have lost durable records, until the node has rejoined all its ISRs.
+    var incompleteLogs: Set<TopicPartition> = []
+    /// All files that `FileDamage` has changed.
+    var damagedFiles: [StoredFile] = []
+    /// Called before each mutating file operation, with the number of similar ones so far. Returns whether it has killed
+    /// the node. Cleared for a new disk, because the simulated operator does not repeat an interrupted format.
+    var onFileOperation: ((_ operation: String, _ path: String, _ count: Int) -> Bool)?
+    private var operationCounts: [String: Int] = [:]
+    /// When the node last could not do its background work in time.
+    private var disturbedAt: Int64 = 0
     /// Partitions as they were at the last start.
     private(set) var backups: [String: Directory] = [:]
     /// A move between log directories was requested, so a fault may take both offline.
@@ -58,6 +69,7 @@ final class ClusterNode {
     }
 
     var isUp: Bool { machine.broker != nil && !machine.hasExited }
+    var hasGaps: Bool { !incompleteLogs.isEmpty }
     var isStopping: Bool { stopsSince != nil }
     /// The node is serving, with no shutdown or disk fault in progress.
     var isSteady: Bool { isUp && machine.hasStarted && !isStopping && activeFault == nil }
@@ -73,14 +85,22 @@ final class ClusterNode {
 
     func start() {
         restartsAt = nil
-        loss?.apply(to: self)
-        loss = nil
+        machine.disk.faults.clearCrash()
+        fileChange.take()?()
         backups = Dictionary(
             uniqueKeysWithValues: partitionDirectories.map { ($0, machine.disk.backup($0) ?? Directory()) })
         startCount += 1
         simulator.addTrace("START \(plan.name)")
+        machine.disk.faults.crashes = { [unowned self] in crashes(in: $0, path: $1) }
         machine.start()
         firstEnd = machine.broker?.image.endOffset ?? .none
+    }
+
+    private func crashes(in operation: String, path: String) -> Bool {
+        guard let onFileOperation else { return false }
+        let site = operation + StoredFile(path).role
+        operationCounts[site, default: 0] += 1
+        return onFileOperation(operation, path, operationCounts[site, default: 1])
     }
 
     /// Without this folder the node ends by itself.
@@ -91,6 +111,9 @@ final class ClusterNode {
 
     /// Performs due repairs, stops and restarts. Returns a description of any unexpected failure.
     func maintain() -> String? {
+        let lifetime = machine.lifetime
+        // A pause that has begun does not end early.
+        disturbedAt = max(disturbedAt, lifetime.stalledUntil, lifetime.stalledLoop.until, isSteady ? 0 : simulator.now)
         if let activeFault, activeFault.until <= simulator.now { repair() }
         if machine.hasHalted, isViable || activeFault?.isLasting != true, restartsAt == nil {
             return "\(plan.name) halted"
@@ -102,7 +125,9 @@ final class ClusterNode {
             stopsSince = nil
             machine.end()
         }
-        if let at = restartsAt, !isStopping, at <= simulator.now, isViable { start() }
+        if let at = restartsAt, !isStopping, at <= simulator.now, isViable, machine.disk.faults.remainingHang() == 0 {
+            start()
+        }
         return nil
     }
 
@@ -127,6 +152,7 @@ final class ClusterNode {
         kill(power: true, loses: true, downFor: duration)
         simulator.addTrace("NEW DISK \(plan.name)")
         machine.disk.erase()
+        onFileOperation = nil
         // A former voter rejoins with a new directory ID.
         if machine.formatOptions != nil { machine.formatOptions = FormatOptions(voters: .none) }
     }
@@ -136,15 +162,15 @@ final class ClusterNode {
         kill(power: false, loses: true, downFor: duration)
         simulator.addTrace("NEW DISK \(plan.name) \(directory)")
         machine.replace(directory)
+        onFileOperation = nil
     }
 
-    /// Shuts down gracefully, and removes some durable data before the next start.
-    func lose(_ loss: DirectoryLoss, downFor duration: Int64) {
-        stop(downFor: duration)
-        self.loss = loss
+    /// Calls `change` before the next start.
+    func changeFilesBeforeStart(_ change: @escaping () -> Void) {
+        fileChange = change
         isUnclean = true
         mayHaveLostData = true
-        hasGaps = true
+        hasChangedFiles = true
     }
 
     /// An operator will take the broker out of the cluster while it serves.
@@ -196,6 +222,7 @@ final class ClusterNode {
     }
 
     func recoverNow() {
+        onFileOperation = nil
         if activeFault != nil { repair() }
         if restartsAt != nil { restartsAt = simulator.now }
         machine.lifetime.stalledUntil = 0
@@ -218,8 +245,29 @@ final class ClusterNode {
         if isBack {
             isUnclean = false
             mayHaveLostData = false
-            hasGaps = false
+            hasChangedFiles = false
+            incompleteLogs = []
         }
+    }
+
+    // MARK: Replicas
+
+    /// Whether no injected fault keeps the log of `replica` from being complete and readable.
+    func canRead(_ replica: Partition) -> Bool {
+        if let activeFault, activeFault.isLasting, activeFault.directory == replica.directory.path { return false }
+        return !incompleteLogs.contains(replica.id) && !replica.directory.isOffline && !replica.log.needsTruncationRetry
+    }
+
+    func hasDamagedSegment(of partition: TopicPartition) -> Bool {
+        damagedFiles.contains { $0.partition == partition && !$0.isDerived }
+    }
+
+    /// The last time at which a fault may have held up the maintenance of `replica`.
+    func lastDisturbance(of replica: Partition) -> Int64 {
+        guard let hang = machine.disk.faults.hang, hang.blocksWrites || hang.volume == replica.directory.path else {
+            return disturbedAt
+        }
+        return max(disturbedAt, hang.until)
     }
 
     // MARK: Log directories

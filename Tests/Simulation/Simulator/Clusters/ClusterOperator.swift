@@ -12,7 +12,10 @@ final class ClusterOperator: ClusterClientProcess {
     private(set) var partitions: [TopicPartition] = []
     /// Called with newly created partitions.
     var onPartitions: ([TopicPartition]) -> Void = { _ in }
-    private var topics = 0
+    /// Draws the settings of new topics. Without it, they keep all their records.
+    var random: RandomStream?
+    /// The topics that `create` has requested.
+    private(set) var topics: [NewTopic] = []
     private var waiting: [ClusterOperation] = []
     private var isInFlight = false
     private lazy var group = CoordinatorClient(client, key: ClusterGroup.id)
@@ -20,14 +23,21 @@ final class ClusterOperator: ClusterClientProcess {
     var isBusy: Bool { isInFlight || !waiting.isEmpty }
 
     /// Topics that may be deleted: those from `create`, except the first, which the consumer group reads.
-    var spareTopics: [String] { Set(partitions.map(\.topic)).filter { $0.hasPrefix("t") && $0 != "t0" }.sorted() }
+    var spareTopics: [String] {
+        Set(partitions.map(\.topic)).filter { $0.hasPrefix("t") && $0 != ClusterGroup.topic }.sorted()
+    }
 
     /// Sets the partitions to operate on, in a cluster whose topics this operator does not create.
     func manage(_ partitions: [TopicPartition]) { self.partitions = partitions }
 
     func create(_ plan: ClusterPlan) {
-        topics += 1
-        begin(.create(plan.topic("t\(topics - 1)", partitions: simulator.number(in: 1...3))))
+        let name = "t\(topics.count)"
+        let count = simulator.number(in: 1...3)
+        let topic =
+            random.map { plan.drawTopic(name, partitions: count, random: $0) } ?? plan.topic(name, partitions: count)
+        simulator.addTrace("\(name) has \(topic.configs.map { "\($0.name)=\($0.value ?? "")" })")
+        topics.append(topic)
+        begin(.create(topic))
     }
 
     func begin(_ operation: ClusterOperation) {

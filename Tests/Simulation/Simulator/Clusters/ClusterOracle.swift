@@ -4,7 +4,7 @@
 // - I8: No record at or above the high watermark is read or acknowledged.
 // - I9: An offset always has the same value, for all observers.
 // - I10: A consumer sees every acknowledged record up to the offset that it has read.
-// - I11: A consumer gets every offset in order, and a producer's acknowledged records are stored in send order.
+// - I11: A consumer gets the records in order, and a producer's acknowledged records are stored in send order.
 // - I13: An idempotent producer's record is stored once.
 //
 // The metadata extension checks I3, I4 and I7, `ReplicaOracle` checks the logs (I1-I6), and `CommitOracle` checks
@@ -26,10 +26,11 @@ final class ClusterOracle {
 
     let simulator: Simulator
     let minInSync: Int
-    /// Topics whose deletion was requested. They are no longer checked.
+    /// Topics whose deletion was requested, or whose records are no longer guaranteed. They are no longer checked.
     private(set) var deleted: Set<String> = []
     private var expectedPartitions: [TopicPartition: ExpectedPartition] = [:]
     private(set) var violations: [String] = []
+    private(set) var exemption: Exemption?
     /// Whether an offset is below its partition's high watermark, by all nodes that live.
     var isCommitted: (TopicPartition, Int64) -> Bool = { _, _ in true }
     let deletions: Deletions
@@ -41,8 +42,18 @@ final class ClusterOracle {
         self.minInSync = minInSync
     }
 
+    /// Whether the run must end.
+    var isOver: Bool { !violations.isEmpty || exemption != nil }
+
+    /// Ends the run at a documented limit.
+    func exempt(_ limit: Exemption) {
+        guard !isOver else { return }
+        simulator.addTrace("EXEMPT \(limit.rawValue)")
+        exemption = limit
+    }
+
     func recordViolation(_ text: String) {
-        guard violations.count < 10 else { return }
+        guard violations.count < 10, exemption == nil else { return }
         simulator.addTrace("VIOLATION \(text)")
         violations.append(text)
     }
@@ -69,8 +80,8 @@ final class ClusterOracle {
     // MARK: Records
 
     /// Values have the form `PRODUCER/NUMBER`. Those from non-idempotent producers start with `q` and may be
-    /// duplicated.
-    static func isNonIdempotent(_ value: some StringProtocol) -> Bool { value.hasPrefix("q") }
+    /// duplicated, as may the empty value that stands for a tombstone.
+    static func isNonIdempotent(_ value: some StringProtocol) -> Bool { value.isEmpty || value.hasPrefix("q") }
 
     func acknowledge(_ value: String, in partition: TopicPartition, at offset: Int64) {
         guard !deleted.contains(partition.topic) else { return }
@@ -102,7 +113,7 @@ final class ClusterOracle {
     func recordRead(_ value: String, in partition: TopicPartition, at offset: Int64, by reader: String, expected: Int64)
     {
         guard !deleted.contains(partition.topic) else { return }
-        if offset != expected {
+        if offset < expected {
             recordViolation("I11 \(reader) was given \(partition)@\(offset) instead of \(expected)")
         }
         check(value, partition: partition, offset: offset)
@@ -133,26 +144,34 @@ final class ClusterOracle {
 
     // MARK: Final checks
 
-    /// A whole read of a partition at the end, whose first record is at `start`.
-    func final(_ values: [String], from start: Int64, of partition: TopicPartition) {
+    /// Checks a complete read of the `offsets` that a partition has at the end.
+    func final(
+        _ records: [(offset: Int64, value: String)], in offsets: Range<Int64>, of partition: TopicPartition,
+        isCompacted: Bool
+    ) {
         let truth = expectedPartitions[partition] ?? ExpectedPartition()
-        let end = start + Int64(values.count)
+        let values = records.map(\.value)
+        let start = offsets.lowerBound
+        let end = offsets.upperBound
+        let found = Set(records.map(\.offset))
+        let isLost = { (offset: Int64) in offset >= end || (offset >= start && !isCompacted && !found.contains(offset))
+        }
         checkLogStart(partition, at: start, by: "the last reader")
-        for (offset, value) in truth.acknowledged.sorted(by: { $0.key < $1.key }) where offset >= end {
+        for (offset, value) in truth.acknowledged.sorted(by: { $0.key < $1.key }) where isLost(offset) {
             recordViolation(
                 "I1 \(partition): \(value) at \(offset) was acknowledged and is gone; the log ends at \(end)")
         }
-        for (offset, value) in truth.seen.sorted(by: { $0.key < $1.key }) where offset >= end {
+        for (offset, value) in truth.seen.sorted(by: { $0.key < $1.key }) where isLost(offset) {
             recordViolation("I9 \(partition): \(value) at \(offset) was read and is gone; the log ends at \(end)")
         }
-        var places: [String: Int] = [:]
-        for (offset, value) in values.enumerated() {
+        var places: [String: Int64] = [:]
+        for (offset, value) in records {
             if let first = places.updateValue(offset, forKey: value), !ClusterOracle.isNonIdempotent(value) {
                 recordViolation("I13 \(partition): \(value) stands at \(first) and at \(offset)")
             }
         }
         // A value without a known offset may have been deleted, unless the log starts at 0.
-        for value in truth.unplaced where places[value] == nil && start == 0 {
+        for value in truth.unplaced where places[value] == nil && start == 0 && !isCompacted {
             recordViolation("I1 \(partition): \(value) was acknowledged and is nowhere")
         }
         checkOrder(values, partition: partition, acknowledged: Set(truth.acknowledged.values).union(truth.unplaced))

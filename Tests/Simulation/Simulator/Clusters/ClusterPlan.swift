@@ -32,6 +32,8 @@ struct ClusterPlan {
     let usesFsync: Bool
     /// Settings shared by all nodes.
     var common: [(key: String, value: String)]
+    /// Broker settings that take precedence over all others.
+    var overrides: [String: String] = [:]
 
     init(
         _ simulator: Simulator, nodeCounts: ClosedRange<Int> = 1...7, hostPrefix: String = "n",
@@ -129,9 +131,6 @@ struct ClusterPlan {
         return controllers.count >= 3 && (!isDynamic || controllers.allSatisfy { $0.voterDirectory != nil })
     }
 
-    /// Voters are taken out by the operator, and come back when they restart.
-    var removesVoters: Bool { isDynamic && !mayWipeVoter }
-
     var bootstrap: [SocketAddress] { nodes.filter(\.isBroker).map { SocketAddress(host: $0.name, port: 9092) } }
 
     var description: String {
@@ -175,7 +174,7 @@ struct ClusterPlan {
             let voters = nodes.filter(\.isController).map { "\($0.id)@\($0.name):9093" }.joined(separator: ",")
             quorum = [("controller.quorum.voters", voters)]
         }
-        return quorum + common + [
+        let standard: [(key: String, value: String)] = [
             ("node.id", "\(node.id)"), ("cluster.id", clusterId),
             ("log.dirs", node.directories.joined(separator: ",")), ("process.roles", roles.joined(separator: ",")),
             ("listeners", listeners.joined(separator: ",")),
@@ -193,9 +192,10 @@ struct ClusterPlan {
             ("group.consumer.session.timeout.ms", "6000"), ("group.consumer.min.heartbeat.interval.ms", "500"),
             ("group.consumer.heartbeat.interval.ms", "1500"),
         ]
+        return quorum + common + standard.filter { overrides[$0.key] == nil } + overrides.sorted { $0.key < $1.key }
     }
 
-    /// Describes a topic with this plan's replication and durability.
+    /// Describes a topic with this plan's replication and durability, which keeps its records.
     func topic(_ name: String, partitions: Int) -> NewTopic {
         var topic = NewTopic(name)
         topic.partitions = Int32(partitions)
@@ -205,6 +205,9 @@ struct ClusterPlan {
             // Many segments and index entries.
             ("internal.segment.bytes", "3000"), ("index.interval.bytes", "200"),
         ]
+        if !overrides.isEmpty {
+            topic.configs += [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")]
+        }
         return topic
     }
 }

@@ -12,73 +12,95 @@ import ReplicaManagement
 extension ClusterScenario {
     func finish() {
         simulator.addTrace("the faults stop")
-        cluster.heal()
-        topicRecreator.isEnding = true
-        var problem: String?
-        let isWhole = cluster.step(seconds: 90) {
-            problem = self.recoveryProblem()
-            return problem == nil
+        topicRecreator?.isEnding = true
+        guard cluster.recover() else { return }
+        for phase in [endProducers, readEverything, compareReplicas, settleGroup, endTransactions, restartTwice]
+        where !oracle.isOver {
+            phase()
         }
-        guard isWhole, let last = topicRecreator.last else {
-            return oracle.recordViolation("does not come together: \(problem ?? "")")
-        }
-        for producer in producers { producer.forgetRecent() }
-        last.forgetAcknowledgements()
-        let recent = { self.producers.reduce(into: last.acknowledged) { $0.formUnion($1.recent) } }
-        let wanted = administrator.partitions + last.partitions
-        guard cluster.step(seconds: 60, until: { recent().isSuperset(of: wanted) }) else {
-            return oracle.recordViolation(
-                "nothing is acknowledged any more in some partitions: only in \(recent().sorted())")
-        }
-        for producer in producers { producer.isEnding = true }
-        last.producerStops = true
-        guard cluster.step(seconds: 40, until: { self.producers.allSatisfy(\.isDone) && last.isProduced }) else {
-            return oracle.recordViolation("a producer does not come to its end")
-        }
-        compare(last)
-        settleGroup()
-        endTransactions()
         simulator.addTrace("end with \(oracle.acknowledgedCount) acknowledged")
     }
 
-    /// Describes why the cluster has not recovered yet, or returns nil if it has.
-    private func recoveryProblem() -> String? {
-        cluster.recoveryProblem() ?? (topicRecreator.last == nil ? "the deleted topic is not created again" : nil)
+    /// Waits until `problem` returns nil, and records a violation if it never does.
+    private func require(_ problem: () -> String?) {
+        guard !cluster.step(seconds: 60, until: { problem() == nil }), !oracle.isOver, let remaining = problem() else {
+            return
+        }
+        oracle.recordViolation(remaining)
     }
 
-    /// Checks that all consumers read the same records to the end, and that replicas are byte-identical.
-    private func compare(_ incarnation: TopicIncarnation) {
-        incarnation.rewind()
+    private var incarnation: TopicIncarnation? { topicRecreator?.last }
+
+    private func endProducers() {
+        require { topicRecreator != nil && incarnation == nil ? "the deleted topic is not created again" : nil }
+        for producer in producers { producer.forgetRecent() }
+        incarnation?.forgetAcknowledgements()
+        keyedTransactions?.finish()
+        let wanted = Set(administrator.partitions + (incarnation?.partitions ?? []))
+        require {
+            let served = producers.filter { $0.acks == -1 }.flatMap(\.recent) + (incarnation?.acknowledged ?? [])
+            return wanted.subtracting(served).min().map { "\($0) acknowledges no writes" }
+        }
+        for producer in producers { producer.isEnding = true }
+        incarnation?.producerStops = true
+        require { producers.allSatisfy(\.isDone) && incarnation?.isProduced != false ? nil : "a producer does not end" }
+        require { keyedTransactions?.isFinished == false ? "T4 a transactional ID cannot commit any more" : nil }
+    }
+
+    /// Checks that old and new consumers read the same records, up to the end.
+    private func readEverything() {
+        incarnation?.rewind()
+        let partitions = administrator.partitions.filter { !oracle.deleted.contains($0.topic) }
         let last = ClusterConsumer("last", simulator, cluster.internet, oracle, cluster.plan.bootstrap)
-        let partitions = administrator.partitions
+        let committed = ClusterConsumer("committed", simulator, cluster.internet, oracle, cluster.plan.bootstrap)
+        // A transaction stays open if its coordinator has lost it.
+        committed.readsCommitted = !cluster.hasLostUnsyncedRecords
         last.assign(partitions)
-        var behind: String?
-        let isRead = cluster.step(seconds: 60) {
-            behind =
-                partitions.lazy.compactMap { partition in
-                    [last, self.consumer].lazy.compactMap { self.lag($0, to: partition) }.first
-                }.first
-            if behind == nil, !incarnation.isRead { behind = "the reader of the topic that is made anew" }
-            return behind == nil
-        }
-        guard isRead else { return oracle.recordViolation("a consumer does not come to the end: \(behind ?? "")") }
+        committed.assign(partitions)
+        let readers = [last, committed, consumer]
+        for partition in partitions { require { readers.lazy.compactMap { self.lag($0, to: partition) }.first } }
+        require { incarnation?.isRead == false ? "the recreated topic is not read to its end" : nil }
+        guard !oracle.isOver else { return }
         for partition in partitions {
-            oracle.final(last.values[partition] ?? [], from: last.starts[partition] ?? 0, of: partition)
+            guard let history = contents.history(of: partition), let offsets = last.offsets[partition] else { continue }
+            oracle.final(
+                last.records[partition] ?? [], in: offsets, of: partition, isCompacted: history.rules.isCompacted)
+            for reader in readers { reader.check(partition, against: history) }
         }
-        incarnation.final()
-        let all = partitions + incarnation.partitions.filter { !ReplicaOracle.isCompacted($0.topic) }
-        var problem: String?
-        let isEqual = cluster.step(seconds: 60) {
-            problem = self.recoveryProblem() ?? self.difference(all)
-            return problem == nil
+        incarnation?.final()
+        keyedTransactions?.check(against: contents)
+    }
+
+    private func compareReplicas() {
+        require { cluster.recoveryProblem() ?? difference(administrator.partitions + (incarnation?.partitions ?? [])) }
+        contents.inspect(all: true)
+    }
+
+    /// A recovery can write files that only the next startup reads.
+    private func restartTwice() {
+        for node in nodes { node.kill(power: false, loses: false, downFor: 0) }
+        guard cluster.recover() else { return }
+        cluster.stopAll(3_600_000_000_000)
+        require { nodes.first(where: \.isStopping).map { "\($0.plan.name) does not stop" } }
+        for node in nodes { verifyLogs(of: node) }
+        if cluster.recover() { compareReplicas() }
+    }
+
+    private func verifyLogs(of node: ClusterNode) {
+        do {
+            for finding in try LogTools.verify(node)
+            where !node.damagedFiles.contains(where: { $0.path == finding.path }) {
+                oracle.recordViolation("C10 log verify reports \(finding.path) of \(node.plan.name): \(finding.text)")
+            }
+        } catch {
+            oracle.recordViolation("log verify fails on \(node.plan.name): \(error)")
         }
-        if !isEqual { oracle.recordViolation("does not stay together: \(problem ?? "")") }
     }
 
     /// Describes a consumer's lag, or returns nil if it has caught up.
     private func lag(_ reader: ClusterConsumer, to partition: TopicPartition) -> String? {
         let next = reader.next(partition) ?? -1
-        let end = oracle.end(of: partition)
+        let end = max(oracle.end(of: partition), committedEnd(partition) ?? 0)
         guard next < end || reader.ends[partition] != next else { return nil }
         return
             "\(reader.name) is at \(next) of \(partition), and the end that it was told is \(reader.ends[partition] ?? -1) of \(end)"
@@ -106,10 +128,17 @@ extension ClusterScenario {
     /// Ignores data below the log start offset. Start offsets may differ after retention or a partially applied
     /// deletion.
     private func difference(_ partition: TopicPartition, holders: [ClusterNode]) -> String? {
-        var starts = holders.map { node in
-            node.machine.broker?.partitions.first { $0.id == partition }?.log.startOffset ?? .none
+        let open = holders.compactMap { node in node.machine.broker?.partitions.first { $0.id == partition }?.log }
+        guard open.count == holders.count, let rules = contents.history(of: partition)?.rules else {
+            return "\(partition) is not open on all its nodes"
         }
-        let differ = oracle.deletions.partial.contains(partition) || TopicRecreator.expires(partition.topic)
+        guard Set(open.map(\.endOffset)).count == 1 else {
+            return "the logs of \(partition) end at \(open.map(\.endOffset))"
+        }
+        // Replicas compact independently, so `ContentOracle` compares their records instead.
+        if rules.isCompacted { return nil }
+        var starts = open.map(\.localStartOffset)
+        let differ = oracle.deletions.partial.contains(partition) || rules.hasRetention || cluster.plan.hasBucket
         if differ, let last = starts.max() { starts = starts.map { _ in last } }
         let logs = zip(holders, starts).map { ClusterScenario.batches($0.log(of: partition), from: $1) }
         for index in holders.indices where starts[index] != starts[0] || logs[index] != logs[0] {
@@ -131,7 +160,7 @@ extension ClusterScenario {
 
     /// Waits until the group has consumed and committed its whole topic.
     private func settleGroup() {
-        guard oracle.violations.isEmpty else { return }
+        guard let group else { return }
         let ends = Dictionary(
             administrator.partitions.map { ($0, consumer.next($0) ?? 0) }
         ) { _, last in last }
@@ -146,7 +175,7 @@ extension ClusterScenario {
                     isAsked = false
                 }
             }
-            problem = self.group.unsettled(ends, committed: committed)
+            problem = group.unsettled(ends, committed: committed)
             return problem == nil
         }
         if !isSettled { oracle.recordViolation("I14 the group does not come to the end: \(problem ?? "")") }
@@ -154,7 +183,7 @@ extension ClusterScenario {
 
     /// Writers go on, and then readers of committed records come to the end of the log: no transaction stays open.
     private func endTransactions() {
-        guard let transactions, oracle.violations.isEmpty else { return }
+        guard let transactions else { return }
         transactions.settle()
         guard cluster.step(seconds: 60, until: { transactions.isSettled }) else {
             return oracle.recordViolation("no transaction is committed any more: \(transactions.state)")

@@ -1,26 +1,28 @@
 // Simulates a cluster of one to seven nodes with combined or separate roles. Martlet's client acts as producers,
 // consumers, group members and operator.
 //
-// For over a minute, nodes crash, lose power or disks, pause, restart, and are slowed or partitioned; log directories
-// become slow, full or faulty; connections break and clocks jump. Meanwhile the operator changes topics, replicas,
-// voters, log directories, the minimum ISR and throttles, and deletes records. After the faults stop, every partition
-// must have a leader and a full ISR in the assigned directories, produces must succeed, and new consumers and the group
-// must read everything. The oracles check every node each 20 ms, and every read and acknowledgement.
+// A seed draws the broker defaults, each topic's settings, the clients, and half of the faults and admin operations
+// (`EventMix`), which then go on for 45 seconds. Afterward, every partition must have a leader and a full ISR in the
+// assigned directories, all clients must make progress, and all nodes must start twice. The oracles check every node
+// each 20 ms, and every read and acknowledgement.
 //
-// `SimulatedCluster` describes the limits of the faults.
+// `SimulatedCluster` describes the limits of the faults, and `Exemption` those of the broker.
 
+import Log
 import Basics
 
 final class ClusterScenario {
     /// The minimum duration of the fault phase, in nanoseconds.
-    private static let minFaultDuration: Int64 = 60_000_000_000
+    private static let minFaultDuration: Int64 = 45_000_000_000
 
     let cluster: SimulatedCluster
     let producers: [ClusterProducer]
     let consumer: ClusterConsumer
-    let group: ClusterGroup
-    let topicRecreator: TopicRecreator
-    /// Nil in runs without transactions.
+    let contents: ContentOracle
+    /// Each run has only some of the following clients.
+    let group: ClusterGroup?
+    let topicRecreator: TopicRecreator?
+    let keyedTransactions: KeyedTransactions?
     let transactions: ClusterTransactions?
 
     var simulator: Simulator { cluster.simulator }
@@ -31,19 +33,56 @@ final class ClusterScenario {
     private init(seed: UInt64, hasTransactions: Bool) {
         let simulator = Simulator(seed: seed)
         let internet = VirtualInternet(simulator)
-        let plan = ClusterPlan(simulator)
+        let random = RandomStream(seed: seed ^ 0x7377_6172)
+        // Small clusters run faster, and three nodes have most of the behaviors.
+        var plan = ClusterPlan(simulator, nodeCounts: random.chance(50) ? 3...4 : 1...7)
+        plan.drawDefaults(random)
         let cluster = SimulatedCluster(internet, plan: plan, operatorName: "o1", secondarySeed: seed ^ 0x6d6f_7265)
         let oracle = cluster.oracle
         self.cluster = cluster
-        producers = ["p1", "p2", "q1"].map { ClusterProducer($0, simulator, internet, oracle, plan.bootstrap) }
+        contents = ContentOracle(cluster)
+        cluster.mix = .half(random)
+        cluster.maxPauseMs = random.pick([1000, 2000, 5000])
+        if plan.usesFsync || hasTransactions || random.chance(40) {
+            cluster.mix.faults.removeAll { $0 == .totalPowerLoss }
+        }
+        simulator.addTrace("events: \(cluster.mix); defaults: \(plan.overrides.map { "\($0)=\($1)" }.sorted())")
+
+        let source = RecordSource(simulator, random: random)
+        producers = (["p1"] + ["p2", "q1", "q2"].filter { _ in random.chance(40) }).map { name in
+            let producer = ClusterProducer(name, simulator, internet, oracle, plan.bootstrap)
+            producer.source = source
+            if name == "q2" { producer.acks = 1 }
+            return producer
+        }
         consumer = ClusterConsumer("c1", simulator, internet, oracle, plan.bootstrap)
-        group = ClusterGroup(internet, oracle: oracle, bootstrap: plan.bootstrap)
+        // The oracles of these two clients allow no loss.
+        let mayLose = cluster.mix.faults.contains(.totalPowerLoss)
+        group = !mayLose && random.chance(50) ? ClusterGroup(internet, oracle: oracle, bootstrap: plan.bootstrap) : nil
+        topicRecreator = !mayLose && random.chance(40) ? TopicRecreator(in: cluster) : nil
+        keyedTransactions = mayLose || random.chance(50) ? KeyedTransactions(cluster, source: source) : nil
         transactions = hasTransactions ? ClusterTransactions(internet, oracle: oracle, plan: plan) : nil
-        topicRecreator = TopicRecreator(in: cluster)
-        administrator.onPartitions = { [consumer] partitions in consumer.assign(partitions) }
-        cluster.onCheck = { [unowned self] in checkTransactions() }
+        administrator.random = random
+        connect()
+    }
+
+    private func connect() {
+        administrator.onPartitions = consumer.assign
+        cluster.onCheck = { [unowned self] in
+            contents.inspect()
+            checkTransactions()
+        }
         cluster.onMaintain = { [unowned self] in maintainClients() }
-        cluster.onClientFault = group.disturb
+        cluster.onClientFault = { [unowned self] in
+            group?.disturb()
+            keyedTransactions?.killProducers()
+        }
+        oracle.deletions.includingExpired = { [unowned self] partition, requested in
+            guard let history = contents.history(of: partition) else { return requested }
+            return history.maxStartOffset(requested: Offset(requested))?.rawValue
+                ?? oracle.deletions.committedEnd(partition)
+        }
+        for node in nodes { node.machine.onLog = { [unowned self, unowned node] in checkReport($0, of: node) } }
     }
 
     /// Runs the scenario with one seed.
@@ -62,28 +101,45 @@ final class ClusterScenario {
         let simulator = scenario.simulator
         return ProduceAndFetch.SimulationOutcome(
             violations: scenario.oracle.violations, trace: simulator.trace, traceHash: simulator.traceHash,
-            events: simulator.eventCount, simulatedSeconds: Double(simulator.now) / 1e9)
+            events: simulator.eventCount, simulatedSeconds: Double(simulator.now) / 1e9,
+            exemption: scenario.oracle.exemption?.rawValue)
     }
 
     // MARK: Phases
 
     private func run() {
         for node in nodes { node.start() }
-        administrator.create(cluster.plan)
+        for _ in 0..<cluster.random.number(in: 1...2) { administrator.create(cluster.plan) }
         guard cluster.step(seconds: 40, until: { !self.administrator.partitions.isEmpty }) else {
             return oracle.recordViolation("no topic was made")
         }
         for producer in producers { producer.start { [administrator] in administrator.partitions } }
-        group.open()
-        topicRecreator.start()
+        group?.open()
+        topicRecreator?.start()
         transactions?.start()
         while simulator.now < ClusterScenario.minFaultDuration {
             cluster.pause()
-            guard oracle.violations.isEmpty else { return }
+            guard !oracle.isOver else { return }
             cluster.injectFaults()
         }
         cluster.pause()
-        if oracle.violations.isEmpty { finish() }
+        if !oracle.isOver { finish() }
+    }
+
+    /// Checks that a node reports lost or damaged records only if it has some.
+    private func checkReport(_ line: String, of node: ClusterNode) {
+        let reports = [
+            "stored records are missing", "truncated committed records", "the log is damaged", "a damaged log",
+        ]
+        guard reports.contains(where: line.contains),
+            let field = line.split(whereSeparator: \.isWhitespace).first(where: { $0.hasPrefix("partition=") }),
+            let partition = LogDirectory.partition(named: String(field.dropFirst("partition=".count)))
+        else { return }
+        if node.hasDamagedSegment(of: partition), line.contains("the log is damaged") {
+            return oracle.exempt(.damagedBatch)
+        }
+        guard !node.incompleteLogs.contains(partition), !oracle.deleted.contains(partition.topic) else { return }
+        oracle.recordViolation("C10 \(node.plan.name) has lost nothing, but logs: \(line.dropLast())")
     }
 
     private func checkTransactions() {
@@ -92,8 +148,9 @@ final class ClusterScenario {
     }
 
     private func maintainClients() {
-        group.maintain()
+        group?.maintain()
         transactions?.maintain()
-        topicRecreator.inspect()
+        keyedTransactions?.maintain()
+        topicRecreator?.inspect()
     }
 }

@@ -22,6 +22,10 @@ final class Deletions {
     var committedEnd: (TopicPartition) -> Int64 = { _ in 0 }
     /// For a mirror's cluster: the deletions at its source, which decide where a copy begins.
     var source: Deletions?
+    /// Raises a requested log start offset by the records that retention may have deleted.
+    var includingExpired: (TopicPartition, _ requested: Int64) -> Int64 = { $1 }
+    /// The log start offsets of successful responses.
+    var confirmedEnds: [TopicPartition: Offset] = [:]
 
     init(_ simulator: Simulator) { self.simulator = simulator }
 
@@ -33,7 +37,7 @@ final class Deletions {
         }
         open[partition, default: 0] += 1
         simulator.after(Deletions.maxAge) { [self] in
-            _ = bound(partition)
+            _ = requestedEnd(partition)
             open[partition, default: 1] -= 1
         }
     }
@@ -41,10 +45,14 @@ final class Deletions {
     /// Records a request's outcome. `start` is the log start offset in the response, if one arrived.
     func recordResponse(_ partition: TopicPartition, start: Offset?) {
         if start.map({ isEverywhere(partition, $0) }) != true { partial.insert(partition) }
+        if let start { confirmedEnds[partition] = max(confirmedEnds[partition] ?? .zero, start) }
     }
 
     /// The highest valid log start offset now.
-    func bound(_ partition: TopicPartition) -> Int64 {
+    func bound(_ partition: TopicPartition) -> Int64 { includingExpired(partition, requestedEnd(partition)) }
+
+    /// The highest log start offset that requests explain.
+    func requestedEnd(_ partition: TopicPartition) -> Int64 {
         if open[partition] ?? 0 > 0 { bounds[partition] = max(bounds[partition] ?? 0, committedEnd(partition)) }
         return max(bounds[partition] ?? 0, source?.bound(partition) ?? 0)
     }

@@ -1,11 +1,12 @@
 // Removes data from a partition directory of a stopped node, as a disk failure, operator error or old backup would.
 
 import Basics
-import Log
 
 /// Data loss in the partition that `choice` selects.
 struct DirectoryLoss {
     enum Kind {
+        /// The first segment.
+        case head
         /// The last segment.
         case tail
         /// A segment with others on both sides.
@@ -15,20 +16,21 @@ struct DirectoryLoss {
         case backup
 
         /// `middle` is listed twice, because few partitions have enough segments for it.
-        static let choices: [Kind] = [.tail, .middle, .middle, .wholeFolder, .backup]
+        static let choices: [Kind] = [.head, .tail, .middle, .middle, .wholeFolder, .backup]
     }
 
     var kind: Kind
     var choice: Int
 
     func apply(to node: ClusterNode) {
-        // Compaction also leaves gaps, so a missing middle segment is undetectable in a compacted log.
-        let directories = node.partitionDirectories.filter { directory in
-            kind != .middle
-                || (segments(in: directory, on: node.machine.disk).count > 2 && !DirectoryLoss.isCompacted(directory))
+        let directories = node.partitionDirectories.filter {
+            kind != .middle || segments(in: $0, on: node.machine.disk).count > 2
         }
         guard let directory = directories.element(choice) else { return }
         apply(to: directory, of: node.machine, backup: node.backups[directory])
+        if let partition = StoredFile(directory + "/partition.metadata").partition {
+            node.incompleteLogs.insert(partition)
+        }
     }
 
     func apply(to directory: String, of machine: Machine, backup: Directory?) {
@@ -36,6 +38,7 @@ struct DirectoryLoss {
         let segments = segments(in: directory, on: disk)
         machine.simulator.addTrace("LOSE \(machine.name) \(directory): \(kind)")
         switch kind {
+        case .head: lose(segments.first, in: directory, disk: disk)
         case .tail: lose(segments.last, in: directory, disk: disk)
         case .middle: lose(segments.dropFirst().dropLast().element(choice), in: directory, disk: disk)
         case .wholeFolder: disk.lose(directory)
@@ -45,12 +48,6 @@ struct DirectoryLoss {
 
     private func segments(in directory: String, on disk: VirtualDisk) -> [Substring] {
         disk.files(in: directory).filter { $0.hasSuffix(".log") }.map { $0.dropLast(".log".count) }
-    }
-
-    private static func isCompacted(_ directory: String) -> Bool {
-        let topic =
-            directory.split(separator: "/").last.flatMap { LogDirectory.partition(named: String($0)) }?.topic ?? ""
-        return topic == "__consumer_offsets" || TopicRecreator.isCompacted(topic)
     }
 
     private func lose(_ segment: Substring?, in directory: String, disk: VirtualDisk) {

@@ -1,5 +1,7 @@
 // Random fault injection for `SimulatedCluster`, one fault at a time.
 
+import Environment
+import ClientCore
 import Basics
 import Broker
 
@@ -7,43 +9,42 @@ extension SimulatedCluster {
     func injectFaults() {
         // Check the nodes first, so that the last state of a node about to be killed is seen.
         checkNodes()
-        if secondaryRandom.chance(33) { return injectSecondaryFault() }
-        if simulator.chance(30) { return operate() }
-        let node = nodes[simulator.number(in: 0...nodes.count - 1)]
-        let duration = Int64(simulator.number(in: 300...(simulator.chance(30) ? 15_000 : 4000))) * 1_000_000
-        switch simulator.number(in: 0...19) {
-        case 0, 1: cut(node, isolates: true, duration: duration)
-        case 2, 3: cut(node, isolates: false, duration: duration)
-        case 4, 5: stall(node, duration: duration)
-        case 6: jumpClock(node)
-        case 7: node.machine.lifetime.maxPoolDelay = simulator.chance(50) ? 200_000 : nil
-        case 8: rollingRestart()
-        case 9: if node.isSteady { node.stop(downFor: duration) }
-        case 10: wipe(node, duration: duration)
-        case 11, 12: damage(node, directory: node.plan.directories[0], duration: min(duration, 6_000_000_000))
-        case 13: slow(node, duration: duration)
-        case 14: breakConnections(node, duration: duration)
-        case 15: onClientFault()
-        case 16, 17: crash(node, power: false, duration: duration)
-        default: crash(node, power: true, duration: duration)
-        }
+        guard random.chance(65), let fault = random.pick(mix.faults, weight: \.weight) else { return operate() }
+        let duration = Int64(random.number(in: 300...(random.chance(30) ? 15_000 : 4000))) * 1_000_000
+        inject(fault, into: random.pick(nodes), duration: duration)
     }
 
-    /// Injects faults drawn from the secondary random stream, such as single-directory and cluster-wide failures.
-    private func injectSecondaryFault() {
-        let node = nodes[secondaryRandom.number(in: 0...nodes.count - 1)]
-        let duration = Int64(secondaryRandom.number(in: 300...6000)) * 1_000_000
-        switch secondaryRandom.number(in: 0...11) {
-        case 0, 1:
-            damage(
-                node, directory: node.plan.directories[secondaryRandom.number(in: 0...node.plan.directories.count - 1)],
-                duration: duration)
-        case 2: blackOut(duration)
-        case 3: stopAll(duration)
-        case 4: replace(node, duration: duration)
-        case 5, 8: lose(node, duration: duration)
-        case 6, 7: stallLoop(of: node, duration: duration)
-        default: operateMore()
+    private func inject(_ fault: ClusterFault, into node: ClusterNode, duration: Int64) {
+        switch fault {
+        case .isolate: cut(node, isolates: true, duration: duration)
+        case .cutLink: cut(node, isolates: false, duration: duration)
+        case .slowNetwork: slow(node, duration: duration)
+        case .breakConnections: breakConnections(node, duration: duration)
+        case .bucketOutage: disturbBucket(duration)
+        case .freeze: stall(node, duration: duration)
+        case .freezeLoop: stallLoop(of: node, duration: duration)
+        case .slowPool: node.machine.lifetime.maxPoolDelay = random.chance(50) ? 200_000 : nil
+        case .stop: if node.isSteady { node.stop(downFor: duration) }
+        case .stopAll: stopAll(duration / 2)
+        case .rollingRestart: rollingRestart()
+        case .kill: crash(node, power: false, duration: duration)
+        case .killClient: onClientFault()
+        case .longOutage: endureOutage(of: node)
+        case .powerLoss: crash(node, power: true, duration: duration)
+        case .blackout: blackOut(duration / 2)
+        case .totalPowerLoss: cutAllPower(duration / 4)
+        case .crashInFileOperation: armCrash(of: node, duration: duration)
+        case .clockJump: jumpClock(node)
+        case .timeLeap: leap()
+        case .fullDisk: injectDiskFault(.full, into: node, duration: duration)
+        case .failingDisk: injectDiskFault(random.pick(ClusterNode.DiskFault.allCases), into: node, duration: duration)
+        case .hungDirectory where node.plan.directories.count > 1 && random.chance(50): endureHang(of: node)
+        case .hungDirectory:
+            hang(random.pick(node.plan.directories), of: node, blocksWrites: random.chance(30), duration: duration)
+        case .newDisk: wipe(node, duration: duration)
+        case .newDirectory: replaceDirectory(of: node, duration: duration)
+        case .lostSegments: loseSegments(of: node, duration: duration)
+        case .damagedFile: damageFile(of: node, duration: duration)
         }
     }
 
@@ -81,6 +82,13 @@ extension SimulatedCluster {
         }
     }
 
+    private func disturbBucket(_ duration: Int64) {
+        simulator.addTrace("BUCKET is unreachable for \(duration / 1_000_000) ms")
+        bucket.outage = .unreachable
+        bucket.faultRate = random.pick([0, 10])
+        simulator.after(duration) { self.bucket.outage = nil }
+    }
+
     // MARK: Machines
 
     private func stall(_ node: ClusterNode, duration: Int64) {
@@ -90,7 +98,7 @@ extension SimulatedCluster {
 
     /// Pauses one event loop. The node's other loop and its thread pool keep running.
     private func stallLoop(of node: ClusterNode, duration: Int64) {
-        let index = secondaryRandom.number(in: 0...1)
+        let index = random.number(in: 0...1)
         simulator.addTrace("loop \(index) of \(node.plan.name) stands still for \(duration / 1_000_000) ms")
         node.machine.lifetime.stalledLoop = (index, simulator.now + duration)
     }
@@ -99,13 +107,27 @@ extension SimulatedCluster {
         let jumpClock = Int64(simulator.number(in: -3600...3600)) * 1000
         simulator.addTrace("the clock of \(node.plan.name) jumps by \(jumpClock) ms")
         node.machine.wallClockJump += jumpClock
+        clocks.note(error: node.machine.wallClockJump)
     }
+
+    /// Lets minutes or days pass at once, while the cluster is either shut down or suspended.
+    private func leap() {
+        if random.chance(50) {
+            stopAll(3_000_000_000)
+            _ = step(seconds: 3) { !nodes.contains(where: \.isUp) }
+        }
+        let minutes: Int64 = random.pick([2, 30, 300, 2000])
+        simulator.addTrace("LEAP by \(minutes) minutes")
+        simulator.wallClockJump += minutes * 60_000
+    }
+
+    var hasChangedFiles: Bool { nodes.contains(where: \.hasChangedFiles) }
 
     /// Whether `node` may crash without exceeding the fault model described in `SimulatedCluster`.
     func mayCrash(_ node: ClusterNode, loses: Bool) -> Bool {
         guard loses, node.plan.isBroker else { return true }
         let others = nodes.count { $0 !== node && $0.plan.isBroker && $0.mayHaveLostData }
-        return others + 1 <= plan.maxLosses && changedMinimums.isEmpty
+        return others + 1 <= plan.maxLosses && changedMinimums.isEmpty && !hasChangedFiles
     }
 
     private func crash(_ node: ClusterNode, power: Bool, duration: Int64) {
@@ -114,36 +136,18 @@ extension SimulatedCluster {
         node.kill(power: power, loses: loses, downFor: duration)
     }
 
-    private func wipe(_ node: ClusterNode, duration: Int64) {
-        guard node.isUp, node.activeFault == nil, mayCrash(node, loses: true) else { return }
-        if node.plan.isController {
-            guard plan.mayWipeVoter, !hasWipedVoter else { return }
-            hasWipedVoter = true
+    /// Cuts the power of all nodes and transactional clients, although not all topics sync their records.
+    private func cutAllPower(_ duration: Int64) {
+        guard nodes.allSatisfy({ $0.activeFault == nil && !$0.mayHaveLostData }) else { return }
+        simulator.addTrace("TOTAL POWER LOSS")
+        hasLostUnsyncedRecords = true
+        let unsynced = administrator.topics.filter { topic in !topic.configs.contains { $0.value == "fsync" } }
+        for topic in unsynced.map(\.name) + ["__transaction_state"] {
+            oracle.forget(topic: topic)
+            replicas.exemptTopics.insert(topic)
         }
-        node.wipe(downFor: duration)
-        oracle.forgetVotes(of: node.plan.name)
-    }
-
-    /// Replaces and reformats a log directory that does not hold the metadata.
-    private func replace(_ node: ClusterNode, duration: Int64) {
-        let others = node.plan.directories.dropFirst()
-        guard !others.isEmpty, node.isUp, node.activeFault == nil, mayCrash(node, loses: true) else { return }
-        node.replace(others[others.startIndex + secondaryRandom.number(in: 0...others.count - 1)], downFor: duration)
-    }
-
-    /// Stops a node gracefully and removes some of its data before it restarts.
-    private func lose(_ node: ClusterNode, duration: Int64) {
-        guard node.plan.isBroker, node.isSteady, mayCrash(node, loses: true) else { return }
-        let kind = DirectoryLoss.Kind.choices[secondaryRandom.number(in: 0...DirectoryLoss.Kind.choices.count - 1)]
-        node.lose(DirectoryLoss(kind: kind, choice: secondaryRandom.number(in: 0...1000)), downFor: duration)
-    }
-
-    private func damage(_ node: ClusterNode, directory: String, duration: Int64) {
-        let faults = ClusterNode.DiskFault.allCases
-        let fault = faults[simulator.number(in: 0...faults.count - 1)]
-        let loses = fault.failsSyncs && !plan.usesFsync && node.plan.isBroker
-        guard node.isSteady, mayCrash(node, loses: loses) else { return }
-        node.damage(fault, of: directory, loses: loses, for: duration)
+        for node in nodes { node.kill(power: true, loses: false, downFor: duration) }
+        onClientFault()
     }
 
     /// The power fails everywhere, or where that would cost records, all processes are killed.
@@ -153,7 +157,7 @@ extension SimulatedCluster {
     }
 
     /// Stops all nodes gracefully at once, so that none can take over leadership.
-    private func stopAll(_ duration: Int64) {
+    func stopAll(_ duration: Int64) {
         simulator.addTrace("STOP ALL")
         for node in nodes where node.isSteady { node.stop(downFor: duration) }
     }

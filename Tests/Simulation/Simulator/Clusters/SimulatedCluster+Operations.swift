@@ -8,22 +8,34 @@ import ClusterImage
 extension SimulatedCluster {
     func operate() {
         let partitions = administrator.partitions
-        guard !administrator.isBusy, !partitions.isEmpty else { return }
-        let partition = partitions[simulator.number(in: 0...partitions.count - 1)]
-        let widened = Int32(partitions.count { $0.topic == partition.topic }) + 1
-        switch simulator.number(in: 0...9) {
-        case 0...2 where !mayChangeTopics: break
-        case 0: if partitions.count < 8 { administrator.create(plan) }
-        case 1: if let spare = administrator.spareTopics.first { administrator.begin(.delete(spare)) }
-        case 2: if partitions.count < 8 { administrator.begin(.addPartitions(partition.topic, widened)) }
-        case 3, 4: administrator.begin(.move(partition, simulator.chance(85) ? chosenReplicas() : nil))
-        case 5: administrator.begin(.elect)
-        case 6:
-            let bytes = "\(simulator.number(in: 1000...6000))"
-            let topic = simulator.chance(30) ? "__consumer_offsets" : partition.topic
-            administrator.begin(.configure(topic, key: "internal.segment.bytes", value: bytes))
-        case 7: removeVoter()
-        default: unregister(nodes[simulator.number(in: 0...nodes.count - 1)])
+        guard !administrator.isBusy, !partitions.isEmpty, let action = random.pick(mix.actions, weight: \.weight) else {
+            return
+        }
+        let partition = random.pick(partitions)
+        let mayGrow = mayChangeTopics && partitions.count < 8
+        switch action {
+        case .createTopic: if mayGrow { administrator.create(plan) }
+        case .deleteTopic:
+            if mayChangeTopics, let spare = administrator.spareTopics.first { administrator.begin(.delete(spare)) }
+        case .addPartitions:
+            let count = Int32(partitions.count { $0.topic == partition.topic }) + 1
+            if mayGrow { administrator.begin(.addPartitions(partition.topic, count)) }
+        case .deleteRecords: if mayChangeTopics { deleteRecords(of: partition) }
+        case .changeSegmentSize:
+            let topic = random.pick([partition.topic, partition.topic, "__consumer_offsets", "__transaction_state"])
+            administrator.begin(
+                .configure(topic, key: "internal.segment.bytes", value: "\(random.number(in: 1200...6000))"))
+        case .changeCleanup:
+            let setting: LogSetting = random.pick([.policy, .policy, .retention, .retentionBytes, .tombstoneRetention])
+            let value = random.chance(80) ? random.pick(setting.values) : nil
+            administrator.begin(.configure(partition.topic, key: setting.name, value: value))
+        case .changeMinInSync: changeMinInSync(of: topicWithEligible ?? partition.topic)
+        case .reassign: administrator.begin(.move(partition, random.chance(85) ? chosenReplicas() : nil))
+        case .throttledReassign: if throttled.isEmpty { throttle(partition) } else { unthrottle() }
+        case .moveDirectory: relocate(partition)
+        case .electPreferred: administrator.begin(.elect)
+        case .removeVoter: removeVoter()
+        case .unregisterBroker: unregister(random.pick(nodes))
         }
     }
 
@@ -38,7 +50,8 @@ extension SimulatedCluster {
 
     private func removeVoter() {
         let controllers = nodes.filter(\.plan.isController)
-        guard plan.removesVoters, controllers.count > 1 else { return }
+        guard plan.isDynamic, voters != .wiped, controllers.count > 1 else { return }
+        voters = .removed
         administrator.begin(.removeVoter(NodeId(controllers[simulator.number(in: 0...controllers.count - 1)].plan.id)))
     }
 
@@ -49,25 +62,10 @@ extension SimulatedCluster {
         administrator.begin(.unregister(NodeId(node.plan.id), completion: node.unregister()))
     }
 
-    // MARK: Operations drawn from the secondary random stream
-
-    func operateMore() {
-        let partitions = administrator.partitions
-        guard !administrator.isBusy, !partitions.isEmpty else { return }
-        let partition = partitions[secondaryRandom.number(in: 0...partitions.count - 1)]
-        switch secondaryRandom.number(in: 0...9) {
-        case 0, 1: if mayChangeTopics { deleteRecords(of: partition) }
-        case 2, 3: changeMinInSync(of: topicWithEligible ?? partition.topic)
-        case 4: throttle(partition)
-        case 5: unthrottle()
-        default: relocate(partition)
-        }
-    }
-
     /// Deletes up to a random acknowledged offset, or all committed records.
     private func deleteRecords(of partition: TopicPartition) {
         let end = Int(oracle.end(of: partition))
-        let offset = secondaryRandom.chance(30) ? nil : Int64(secondaryRandom.number(in: 0...end))
+        let offset = random.chance(30) ? nil : Int64(random.number(in: 0...end))
         administrator.begin(.deleteRecords(partition, before: offset))
     }
 
@@ -84,7 +82,7 @@ extension SimulatedCluster {
     private func changeMinInSync(of topic: String) {
         guard !nodes.contains(where: \.mayHaveLostData) else { return }
         let most = max(plan.minInSync, plan.replicationFactor)
-        let value = secondaryRandom.chance(20) ? nil : "\(secondaryRandom.number(in: plan.minInSync...most))"
+        let value = random.chance(20) ? nil : "\(random.number(in: plan.minInSync...most))"
         changedMinimums[topic] = .max
         let settle = { self.changedMinimums[topic] = self.simulator.now + 10_000_000_000 }
         administrator.begin(.configure(topic, key: "min.insync.replicas", value: value, completion: settle))
@@ -103,7 +101,7 @@ extension SimulatedCluster {
     /// Throttles a topic and reassigns one of its partitions.
     private func throttle(_ partition: TopicPartition) {
         throttled.insert(partition.topic)
-        administrator.begin(.throttle(partition.topic, secondaryRandom.number(in: 200...4000)))
+        administrator.begin(.throttle(partition.topic, random.number(in: 200...4000)))
         administrator.begin(.move(partition, chosenReplicas()))
     }
 
@@ -114,13 +112,13 @@ extension SimulatedCluster {
 
     /// Moves a random replica to a random log directory of its broker.
     private func relocate(_ partition: TopicPartition) {
-        let partition = secondaryRandom.chance(20) ? TopicPartition("__consumer_offsets", 0) : partition
+        let partition = random.chance(20) ? TopicPartition("__consumer_offsets", 0) : partition
         let replicas = newest?.topic(named: partition.topic)?.partitions[partition.partition]?.replicas ?? []
-        guard !replicas.isEmpty, case let id = replicas[secondaryRandom.number(in: 0...replicas.count - 1)],
+        guard !replicas.isEmpty, case let id = replicas[random.number(in: 0...replicas.count - 1)],
             let node = nodes.first(where: { NodeId($0.plan.id) == id }), node.plan.directories.count > 1
         else { return }
         node.moves = true
-        let directory = node.plan.directories[secondaryRandom.number(in: 0...node.plan.directories.count - 1)]
+        let directory = node.plan.directories[random.number(in: 0...node.plan.directories.count - 1)]
         administrator.begin(.relocate(partition, id, directory: directory))
     }
 }

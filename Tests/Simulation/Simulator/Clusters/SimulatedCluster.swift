@@ -5,7 +5,10 @@
 // - Any number of processes may crash at any time. With `durability=fsync`, any number of nodes may lose power.
 // - At most `min.insync.replicas` − 1 brokers at a time may have lost data: a disk, a part of one, or unsynced records.
 //   A broker counts until it is back in all its ISRs. An unregistered broker counts too, since no leader waits for it.
-// - One voter of three or more may lose its disk.
+// - One voter of three or more may lose its disk, unless the operator removes voters.
+// - A damaged file is the only hardware fault until its node is back in all its ISRs. A derived file, such as an index,
+//   may be damaged even on the only replica.
+// - After a power loss on all nodes, only the records of topics with `durability=fsync` are checked.
 // - Changing the minimum ISR clears the eligible leader replicas, so no node loses data until the ISR is large enough
 //   again.
 
@@ -17,6 +20,8 @@ import Partitions
 import ReplicaManagement
 
 final class SimulatedCluster {
+    enum VoterState { case unchanged, wiped, removed }
+
     private static let interval: Int64 = 20_000_000
 
     let simulator: Simulator
@@ -30,13 +35,18 @@ final class SimulatedCluster {
     private(set) var newest: ClusterImage?
     /// Topics that were deleted; none comes back, though another may have its name.
     private(set) var deletedTopicIds: Set<Uuid> = []
-    var hasWipedVoter = false
+    var voters = VoterState.unchanged
+    var mix = EventMix.basic
+    var maxPauseMs = 6000
+    let clocks: WallClocks
+    let bucket: VirtualBucket
+    var hasLostUnsyncedRecords = false
     /// Topics that are throttled.
     var throttled: Set<String> = []
     /// Topics whose `min.insync.replicas` was changed, with the time by which the change has taken effect.
     var changedMinimums: [String: Int64] = [:]
     /// A second random stream, which leaves the simulator's own draws unchanged.
-    let secondaryRandom: RandomStream
+    let random: RandomStream
     var connectionsBreakUntil: Int64?
     /// Whether the operator may create, delete and expand topics, and delete records.
     var mayChangeTopics = true
@@ -56,11 +66,14 @@ final class SimulatedCluster {
         self.internet = internet
         self.plan = plan
         self.oracle = oracle
-        secondaryRandom = RandomStream(seed: secondarySeed)
+        random = RandomStream(seed: secondarySeed)
         replicas = ReplicaOracle(oracle)
+        clocks = WallClocks(simulator)
+        bucket = VirtualBucket(simulator)
         nodes = plan.nodes.map { ClusterNode(simulator, internet: internet, cluster: plan, plan: $0) }
         administrator = ClusterOperator(operatorName, simulator, internet, oracle, plan.bootstrap)
         simulator.addTrace(plan.description)
+        for node in nodes where plan.hasBucket { node.machine.bucket = bucket }
         let committedEnd = { [replicas, nodes] (partition: TopicPartition) in
             for node in nodes { replicas.noteHighWatermarks(of: node) }
             return replicas.highWatermark(of: partition)
@@ -82,8 +95,7 @@ final class SimulatedCluster {
 
     /// Waits between faults, sometimes so briefly that they overlap.
     func pause() {
-        _ = step(milliseconds: simulator.chance(30) ? simulator.number(in: 10...400) : simulator.number(in: 400...6000))
-        { false }
+        _ = step(milliseconds: random.number(in: random.chance(30) ? 10...400 : 400...maxPauseMs)) { false }
     }
 
     func step(seconds: Int, until isDone: () -> Bool) -> Bool { step(milliseconds: seconds * 1000, until: isDone) }
@@ -91,7 +103,7 @@ final class SimulatedCluster {
     /// Runs for a while, looks at every node again and again, and stops at the first violation.
     func step(milliseconds: Int, until isDone: () -> Bool) -> Bool {
         let end = simulator.now + Int64(milliseconds) * 1_000_000
-        while simulator.now < end, oracle.violations.isEmpty {
+        while simulator.now < end, !oracle.isOver {
             let next = min(end, simulator.now + SimulatedCluster.interval)
             // An empty event makes the virtual clock advance.
             simulator.after(next - simulator.now) {}
@@ -123,13 +135,13 @@ final class SimulatedCluster {
         // Record all high watermarks first, because a follower may be checked before the leader that set its high
         // watermark.
         for node in nodes { replicas.noteHighWatermarks(of: node) }
-        for node in nodes { replicas.inspect(at: node, newest: newest) }
         onCheck()
+        for node in nodes { replicas.inspect(at: node, newest: newest) }
     }
 
     private func maintain() {
         for node in nodes {
-            if let problem = node.maintain() { oracle.recordViolation(problem) }
+            if let problem = node.maintain() { reportOutage(problem) }
             if node.stopping > 20_000_000_000 {
                 node.kill(power: false, loses: false, downFor: 500_000_000)
             }
@@ -149,12 +161,43 @@ final class SimulatedCluster {
     func heal() {
         internet.heal()
         for node in nodes { node.recoverNow() }
+        bucket.outage = nil
+        bucket.faultRate = 0
         unthrottle()
+    }
+
+    /// Ends the faults, and waits until all replicas are in sync. Returns false if the run is over.
+    func recover() -> Bool {
+        heal()
+        var problem: String?
+        let isWhole = step(seconds: 90) {
+            problem = recoveryProblem()
+            return problem == nil
+        }
+        if !isWhole { reportOutage("the cluster does not recover: \(problem ?? "")") }
+        return !oracle.isOver
+    }
+
+    /// Records a violation, unless the manual says that a damaged file needs an operator.
+    private func reportOutage(_ problem: String) {
+        for node in nodes where node.hasChangedFiles {
+            guard let file = node.damagedFiles.last, !file.isDerived else { continue }
+            guard let id = file.partition, !file.isMetadata else { return oracle.exempt(.damagedNodeFile) }
+            let state = newest?.topic(named: id.topic)?.partitions[id.partition]
+            let isQuarantined = node.machine.broker?.partitions.contains { $0.id == id } == false
+            if isQuarantined, state?.leader == NodeId.none || state?.isRecovering == true {
+                return oracle.exempt(.quarantinedLastLeader)
+            }
+        }
+        oracle.recordViolation(problem)
     }
 
     /// Describes why the cluster has not recovered yet, or returns nil if it has.
     func recoveryProblem() -> String? {
         for node in nodes where !node.isSteady { return "\(node.plan.name) is not there" }
+        for node in nodes where node.machine.disk.faults.remainingHang() > 0 {
+            return "a disk of \(node.plan.name) hangs"
+        }
         guard !administrator.isBusy else { return "the operator is not done" }
         for node in nodes {
             guard let image = node.image else { continue }

@@ -36,13 +36,15 @@ final class DiskFaults {
         fileprivate var rejectsSyncs: Bool { failsSyncs || isDead || isReadOnly }
     }
 
-    /// A period in which no disk of the machine responds. The simulator has one thread and cannot suspend a call, so
-    /// jobs of the sync pool start only afterward, and other operations take effect but then stall their thread.
+    /// A period in which disks do not respond. The simulator has one thread and cannot suspend a call, so jobs that are
+    /// known to need such a disk start only afterward, and other operations take effect but then stall their thread.
     struct Hang {
         /// The simulated time at which the disks respond again.
         let until: Int64
         /// Whether writes block too, as on a frozen file system. Otherwise the page cache accepts them.
         let blocksWrites: Bool
+        /// The top-level directory that hangs, or nil for all.
+        var volume: String?
     }
 
     private(set) var volumes: [Volume] = []
@@ -51,8 +53,9 @@ final class DiskFaults {
     private let simulator: Simulator
     /// The number of mutating operations so far.
     private(set) var operations = 0
-    /// The operation at which to crash, and the action that replaces it. All later operations fail until `clearCrash`.
-    private var crash: (at: Int, action: () -> Void)?
+    /// Called before each mutating operation. If it returns true, the process has crashed: that operation and all later
+    /// ones fail until `clearCrash`.
+    var crashes: ((_ operation: String, _ path: String) -> Bool)?
     private(set) var hasCrashed = false
 
     init(_ simulator: Simulator) { self.simulator = simulator }
@@ -71,16 +74,27 @@ final class DiskFaults {
     func repair() { volumes = [] }
 
     /// Calls `action` in place of the change with this number.
-    func crash(at operation: Int, action: @escaping () -> Void) { crash = (operation, action) }
+    func crash(at operation: Int, action: @escaping () -> Void) {
+        crashes = { [unowned self] _, _ in
+            guard operations == operation else { return false }
+            hasCrashed = true
+            action()
+            return true
+        }
+    }
 
     /// The process is gone; the next one finds the disk as it is.
     func clearCrash() {
-        crash = nil
+        crashes = nil
         hasCrashed = false
     }
 
-    /// Nanoseconds until the disks respond again; 0 without a hang.
-    var remainingHang: Int64 { max(0, (hang?.until ?? 0) - simulator.now) }
+    /// Nanoseconds until the disk of `path` responds again, or all disks if it is nil; 0 without a hang.
+    func remainingHang(of path: String? = nil) -> Int64 {
+        guard let hang, hang.until > simulator.now else { return 0 }
+        if let path, let volume = hang.volume, !path.hasPrefix(volume) { return 0 }
+        return hang.until - simulator.now
+    }
 
     // MARK: Operations
 
@@ -109,7 +123,7 @@ final class DiskFaults {
         try count(operation, path: path)
         try access(operation, path: path)
         if volume(of: path)?.isReadOnly == true { throw FileError(.readOnly, operation: operation, path: path) }
-        if hang?.blocksWrites == true { stallThread() }
+        if hang?.blocksWrites == true { stallThread(path) }
     }
 
     func write(_ operation: String, path: String) throws(FileError) {
@@ -132,17 +146,17 @@ final class DiskFaults {
         throw FileError(.notSynced, operation: "syncfs", path: path)
     }
 
-    private func stallThread() {
-        guard let hang, remainingHang > 0 else { return }
+    private func stallThread(_ path: String) {
+        guard let hang, remainingHang(of: path) > 0 else { return }
         if let duration = simulator.jobDuration {
-            simulator.jobDuration = max(duration, remainingHang)
+            simulator.jobDuration = max(duration, remainingHang())
         } else {
             simulator.running?.blockedUntil = hang.until
         }
     }
 
     private func slowDown(_ path: String) {
-        stallThread()
+        stallThread(path)
         guard let duration = simulator.jobDuration, let volume = volume(of: path) else { return }
         simulator.jobDuration = max(duration, volume.syncDuration)
     }
@@ -150,9 +164,8 @@ final class DiskFaults {
     private func count(_ operation: String, path: String) throws(FileError) {
         if hasCrashed { throw FileError(.inputOutput, operation: operation, path: path) }
         operations += 1
-        guard let crash, operations == crash.at else { return }
+        guard crashes?(operation, path) == true else { return }
         hasCrashed = true
-        crash.action()
         throw FileError(.inputOutput, operation: operation, path: path)
     }
 }

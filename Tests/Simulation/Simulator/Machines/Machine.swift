@@ -26,6 +26,8 @@ final class Machine {
     var formatOptions: FormatOptions?
     var loopCount: Int
     var bucket: VirtualBucket?
+    /// Called with each line that a running broker logs.
+    var onLog: (String) -> Void = { _ in }
     /// One log directory is unformatted while the others are formatted.
     private var hasNewDirectory = false
     /// How far its wall clock is off, in milliseconds.
@@ -69,12 +71,13 @@ final class Machine {
             clock: VirtualClock(simulator: simulator, lifetime: lifetime), random: VirtualRandom(simulator: simulator),
             loops: loops, fileSystem: disk,
             network: VirtualNetwork(internet: internet, loops: loops, lifetime: lifetime),
-            pool: VirtualPool(simulator: simulator, lifetime: lifetime),
-            syncPool: VirtualPool(simulator: simulator, lifetime: lifetime, disk: disk))
+            pool: VirtualPool(simulator: simulator, lifetime: lifetime, disk: disk),
+            syncPool: VirtualPool(simulator: simulator, lifetime: lifetime, disk: disk, directory: "/data"))
         let noted = simulator
         let label = name == "node" ? "broker" : name
         let logger = Logger(clock: environment.clock) { line in
             noted.addTrace("\(label) \(line.split(separator: " ").dropFirst().joined(separator: " ").dropLast())")
+            if lifetime.isAlive { self.onLog(line) }
         }
         let halt: @Sendable (StartFailure) -> Void = { reason in
             noted.addTrace("HALT \(reason)")
@@ -99,6 +102,8 @@ final class Machine {
                 if case .stopped? = failure { return }
                 if let failure { self.fail("\(failure)") } else { self.hasStarted = lifetime === self.lifetime }
             }
+            // The process has crashed during its startup.
+            if disk.faults.hasCrashed { end() }
         } catch {
             fail("\(error)")
         }

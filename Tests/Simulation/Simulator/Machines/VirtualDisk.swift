@@ -143,6 +143,13 @@ final class VirtualDisk: FileSystem, @unchecked Sendable {
     /// Replaces `path` with a backup. No process may be running.
     func restore(_ backup: Directory, at path: String) { put(.directory(backup.copy(in: simulator)), at: path) }
 
+    /// Durably creates a file. No process may be running.
+    func restore(_ content: [UInt8], at path: String) {
+        let inode = Inode(simulator)
+        inode.replace(with: content)
+        put(.file(inode), at: path)
+    }
+
     private func put(_ node: Directory.Node?, at path: String) {
         guard let place = try? place(path, operation: "put") else { return }
         place.directory.change([(place.name, node)])

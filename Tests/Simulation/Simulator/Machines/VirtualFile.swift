@@ -183,6 +183,8 @@ final class Directory {
         return copy
     }
 
+    func content(of name: String) -> [UInt8]? { if case .file(let inode)? = nodes[name] { inode.content } else { nil } }
+
     func paths(below path: String) -> [String] {
         sorted.flatMap { name, node in
             if case .directory(let directory) = node { return directory.paths(below: path + "/" + name) }
@@ -221,6 +223,7 @@ final class VirtualFile: File, @unchecked Sendable {
     }
 
     func write(_ slices: [ByteSlice], at position: Int) throws(FileError) {
+        if disk.faults.hasCrashed { throw FileError(.inputOutput, operation: "pwritev", path: path) }
         let bytes = slices.flatMap(\.array)
         do throws(FileError) {
             try disk.faults.write("pwritev", path: path)

@@ -89,7 +89,7 @@ final class VirtualLoop: EventLoop, @unchecked Sendable {
         if stalled > 0 { return simulator.after(stalled, action: release) }
         let due = held.filter { !$0.isTimer } + held.filter { $0.isTimer }
         held = []
-        for (index, entry) in due.enumerated() {
+        for (index, entry) in due.enumerated() where lifetime.isAlive {
             guard blockedUntil <= simulator.now else {
                 held = Array(due[index...])
                 return simulator.after(stalled, action: release)
@@ -142,8 +142,13 @@ final class VirtualLoop: EventLoop, @unchecked Sendable {
 struct VirtualPool: Pool {
     let simulator: Simulator
     let lifetime: ProcessLifetime
-    /// The disk that all jobs of this pool wait for, if any.
     var disk: VirtualDisk?
+    /// The directory on `disk` that all jobs of this pool wait for, if any.
+    var directory: String?
+
+    func blocking(on path: String) -> any Pool {
+        VirtualPool(simulator: simulator, lifetime: lifetime, disk: disk, directory: path)
+    }
 
     func run(_ work: @escaping @Sendable () -> Void) {
         begin(
@@ -151,11 +156,12 @@ struct VirtualPool: Pool {
                 + (simulator.jobDuration ?? 0), work: work)
     }
 
-    /// Postpones the job while the process is paused or `disk` hangs.
+    /// Postpones the job while the process is paused or `directory` hangs.
     private func begin(after delay: Int64, work: @escaping @Sendable () -> Void) {
         simulator.after(delay) {
             guard lifetime.isAlive else { return }
-            let stalled = max(lifetime.stalledUntil - simulator.now, disk?.faults.remainingHang ?? 0)
+            let hang = directory.flatMap { disk?.faults.remainingHang(of: $0) } ?? 0
+            let stalled = max(lifetime.stalledUntil - simulator.now, hang)
             if stalled > 0 { return begin(after: stalled, work: work) }
             simulator.jobDuration = 0
             work()

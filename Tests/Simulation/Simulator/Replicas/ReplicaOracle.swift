@@ -10,7 +10,7 @@
 // - I6: A running, verified replica that is in sync or eligible to lead has all committed records.
 //
 // Logs are read incrementally, and truncations are detected by epoch. Replicas of compacted topics may have different
-// batches, so only their end offsets and roles are checked.
+// batches, so `ContentOracle` compares their records instead.
 
 import Basics
 import Broker
@@ -96,8 +96,9 @@ final class ReplicaOracle {
     private var known: [BatchKey: (mark: BatchSummary, before: LeaderEpoch?)] = [:]
     private var leaders: [BatchKey: String] = [:]
     private(set) var keys: [TopicPartition: PartitionKey] = [:]
-    /// Topics with unclean elections, whose committed records may be lost.
+    /// Topics whose committed records may be lost.
     var exemptTopics: Set<String> = []
+    private var compactedTopics: Set<String> = []
 
     init(_ oracle: ClusterOracle) { self.oracle = oracle }
 
@@ -106,7 +107,8 @@ final class ReplicaOracle {
         keys[partition].flatMap { expectedPartitions[$0]?.highWatermark.rawValue } ?? 0
     }
 
-    static func isCompacted(_ topic: String) -> Bool { topic.hasPrefix("__") || TopicRecreator.isCompacted(topic) }
+    /// Whether any replica of the topic has ever had compaction enabled.
+    func isCompacted(_ topic: String) -> Bool { compactedTopics.contains(topic) || TopicRecreator.isCompacted(topic) }
 
     // MARK: Inspection
 
@@ -168,12 +170,15 @@ final class ReplicaOracle {
         let leader = partition.leader
         let highWatermark = partition.highWatermark
         raiseHighWatermark(key, by: partition)
-        if !ReplicaOracle.isCompacted(partition.id.topic) {
-            oracle.checkLogStart(partition.id, at: partition.log.startOffset.rawValue, by: node.plan.name)
+        if partition.log.configuration.isCompacted { compactedTopics.insert(partition.id.topic) }
+        if !isCompacted(partition.id.topic) {
+            if !node.incompleteLogs.contains(partition.id) {
+                oracle.checkLogStart(partition.id, at: partition.log.startOffset.rawValue, by: node.plan.name)
+            }
             dropTruncated(replica)
         }
         // A log with a gap is not repaired until it follows a leader.
-        if !ReplicaOracle.isCompacted(partition.id.topic), node.activeFault == nil, !node.hasGaps {
+        if !isCompacted(partition.id.topic), node.activeFault == nil, !node.hasGaps {
             read(replica, node: node.plan.name)
             let newestEpoch = newest?.topics[key.topic]?.partitions[key.partition]?.leaderEpoch ?? .none
             commit(
@@ -198,14 +203,14 @@ final class ReplicaOracle {
         let end = log.endOffset
         let epochs = log.epochs
         // What was to be read was deleted, or a snapshot took its place.
-        if replica.next < log.startOffset {
+        if replica.next < log.localStartOffset {
             replica.batches = []
-            replica.next = log.startOffset
+            replica.next = log.localStartOffset
             replica.agreed = 0
         }
         while let last = replica.batches.last, last.end > end || epochs.epoch(at: last.base) != last.epoch {
             replica.batches.removeLast()
-            replica.next = replica.batches.last?.end ?? log.startOffset
+            replica.next = replica.batches.last?.end ?? log.localStartOffset
             replica.agreed = min(replica.agreed, replica.batches.count)
         }
     }
@@ -223,7 +228,7 @@ final class ReplicaOracle {
                 let mark = BatchSummary(
                     base: header.baseOffset, end: header.nextOffset, epoch: header.leaderEpoch, crc: header.crc)
                 // What lies before the log start is deleted, and need not be what others had.
-                let before = mark.base > log.startOffset ? replica.batches.last?.epoch : nil
+                let before = mark.base > log.localStartOffset ? replica.batches.last?.epoch : nil
                 note(mark, behind: before, in: log.partition, key: replica.key, node: node)
                 replica.batches.append(mark)
                 replica.next = header.nextOffset
@@ -256,7 +261,7 @@ final class ReplicaOracle {
         while replica.agreed < replica.batches.count, replica.batches[replica.agreed].end <= highWatermark {
             let mark = replica.batches[replica.agreed]
             let index = expected.index(behind: mark.base)
-            if mark.end <= replica.log.startOffset {
+            if mark.end <= replica.log.localStartOffset {
                 replica.agreed += 1
                 continue
             }
@@ -275,7 +280,7 @@ final class ReplicaOracle {
     /// Describes an undeleted batch, committed up to `epoch`, that the replica lacks, or returns nil.
     private func lacks(_ replica: Tracked, key: PartitionKey, upTo epoch: LeaderEpoch) -> String? {
         let expected = self.expected(key)
-        let start = replica.log.startOffset
+        let start = replica.log.localStartOffset
         let agreed = replica.agreed > 0 ? replica.batches[replica.agreed - 1].end : .zero
         var index = expected.index(behind: max(agreed, start))
         while index < expected.committed.count {
@@ -308,7 +313,7 @@ final class ReplicaOracle {
             oracle.recordViolation(
                 "I4 \(node): the high watermark of \(id) fell from \(before.highWatermark) to \(highWatermark)")
         }
-        guard replica.leading?.epoch != leader.epoch, !ReplicaOracle.isCompacted(id.topic),
+        guard replica.leading?.epoch != leader.epoch, !isCompacted(id.topic),
             replica.next >= replica.partition.log.endOffset
         else { return }
         if let what = lacks(replica, key: key, upTo: leader.epoch) {
@@ -347,7 +352,7 @@ final class ReplicaOracle {
                 "I6 \(node.plan.name) may lead \(partition.id), ends at \(partition.log.endOffset), and the high watermark is"
                     + " \(expected.highWatermark)")
         }
-        guard !ReplicaOracle.isCompacted(partition.id.topic), replica.next >= partition.log.endOffset else { return }
+        guard !isCompacted(partition.id.topic), replica.next >= partition.log.endOffset else { return }
         if let what = lacks(replica, key: key, upTo: LeaderEpoch(.max)) {
             oracle.recordViolation("I6 \(node.plan.name) may lead \(partition.id) and \(what)")
         }

@@ -19,13 +19,13 @@ final class TransactionV1Producer: TransactionalProducer {
     private static let firstVersionWithIdentity: Int16 = 3
 
     private final class Batch {
-        let value: ByteSlice
+        let record: ProducerRecord
         /// As it was sent first: a repetition must be the same.
         var bytes: ByteSlice?
         var isInFlight = false
         var hasFailed = false
 
-        init(_ value: ByteSlice) { self.value = value }
+        init(_ record: ProducerRecord) { self.record = record }
     }
 
     private struct Queue {
@@ -119,8 +119,8 @@ final class TransactionV1Producer: TransactionalProducer {
 
     // MARK: Records
 
-    func send(_ value: ByteSlice, to partition: TopicPartition) {
-        queues[partition, default: Queue()].batches.append(Batch(value))
+    func send(_ record: ProducerRecord, to partition: TopicPartition) {
+        queues[partition, default: Queue()].batches.append(Batch(record))
         proceed()
     }
 
@@ -198,7 +198,7 @@ final class TransactionV1Producer: TransactionalProducer {
             // Batches after a failed one would fail too.
             if index > 0, queue.batches[..<index].contains(where: \.hasFailed) { break }
             if batch.bytes == nil {
-                batch.bytes = encode(batch.value, identity: identity, sequence: queue.nextSequence)
+                batch.bytes = encode(batch.record, identity: identity, sequence: queue.nextSequence)
                 queue.nextSequence += 1
             }
             batch.isInFlight = true
@@ -207,13 +207,14 @@ final class TransactionV1Producer: TransactionalProducer {
         }
     }
 
-    private func encode(_ value: ByteSlice, identity: (id: Int64, epoch: Int16), sequence: Int32) -> ByteSlice {
+    private func encode(_ record: ProducerRecord, identity: (id: Int64, epoch: Int16), sequence: Int32) -> ByteSlice {
         var builder = RecordBatchBuilder()
         builder.isTransactional = true
         builder.producerId = identity.id
         builder.producerEpoch = identity.epoch
         builder.baseSequence = sequence
-        builder.append(timestamp: client.environment.clock.wallClock, key: nil, value: value)
+        builder.append(
+            timestamp: record.timestamp ?? client.environment.clock.wallClock, key: record.key, value: record.value)
         guard let bytes = try? builder.finish() else { preconditionFailure("a short batch that cannot be encoded") }
         return bytes
     }

@@ -9,7 +9,7 @@ import Records
 protocol TransactionalProducer: AnyObject {
     /// Takes over the transactional id.
     func begin(deadline: Instant, completion: @escaping ResultHandler<Void>)
-    func send(_ value: ByteSlice, to partition: TopicPartition)
+    func send(_ record: ProducerRecord, to partition: TopicPartition)
     /// Adds the group's offsets to the transaction.
     func add(
         _ offsets: [TopicPartition: Offset], of consumer: GroupConsumer, deadline: Instant,
@@ -17,6 +17,12 @@ protocol TransactionalProducer: AnyObject {
     )
     func commit(deadline: Instant, completion: @escaping ResultHandler<Void>)
     func abort(deadline: Instant, completion: @escaping ResultHandler<Void>)
+}
+
+extension TransactionalProducer {
+    func send(_ value: ByteSlice, to partition: TopicPartition) {
+        send(ProducerRecord(partition: partition.partition, value: value), to: partition)
+    }
 }
 
 /// Wraps Martlet's producer, which uses transaction protocol version 2.
@@ -40,8 +46,8 @@ final class TransactionV2Producer: TransactionalProducer {
         producer.initTransactions(deadline: deadline, completion: completion)
     }
 
-    func send(_ value: ByteSlice, to partition: TopicPartition) {
-        producer.send(ProducerRecord(partition: partition.partition, value: value), to: partition.topic) { _ in }
+    func send(_ record: ProducerRecord, to partition: TopicPartition) {
+        producer.send(record, to: partition.topic) { _ in }
     }
 
     func add(

@@ -1,0 +1,10 @@
+// The documented limits that a cluster run can reach. The run then ends without a violation, and `make search` counts
+// it. Each case names the section of the manual that states the limit.
+
+enum Exemption: String {
+    case expiredTombstone = "a replica missed a tombstone or marker that has expired (guarantees.md#limits)"
+    case damagedBatch = "a replica with a damaged batch stays in sync (recovery.md#unblock-replication)"
+    case quarantinedLastLeader = "the last leader is quarantined (recovery.md#recover-offline-partitions)"
+    case damagedNodeFile = "a damaged metadata file or meta.properties stops its node (recovery.md#limits)"
+    case hungMetadata = "a hung disk keeps its broker from following the metadata (cluster.md#hung-disks)"
+}
