@@ -269,6 +269,8 @@ def test_long_lived_clients_reauthenticate(make_oauth_broker, issuer):
             assert producer.flush(30) == 0
             assert int(consumer.stdout.readline()) == count
             count += 1
+            # Limits the rate, since the loop would otherwise take a whole core.
+            producer.poll(0.01)
         accepted = broker.metric("martlet_logins_total", "PLAIN", "accepted")
     finally:
         consumer.kill()

@@ -2,9 +2,9 @@
 import mmap
 import pathlib
 import struct
-import subprocess
 
-SOURCE = pathlib.Path(__file__).with_suffix(".c")
+from harness import preload_library
+
 FIELDS = {"space": (0, "q"), "write_error": (8, "i"), "read_error": (12, "i"), "sync_error": (16, "i"),
           "sync_delay_us": (20, "i"), "syncs": (24, "q"), "writes_hang": (32, "q"), "syncs_hang": (40, "q"),
           "reads_hang": (48, "q"), "writeback_bytes": (56, "q"), "consuming_waits": (64, "q"),
@@ -14,17 +14,15 @@ SIZE = ONLY + 256
 
 
 class FaultyDisk:
-    """Builds and controls the LD_PRELOAD library. Its control fields are exposed as attributes, named as in disk_faults.c."""
+    """Controls the LD_PRELOAD library. Its control fields are exposed as attributes, named as in disk_faults.c."""
 
     def __init__(self, directory: pathlib.Path, root: pathlib.Path):
-        library = directory / "disk_faults.so"
-        subprocess.run(["gcc", "-O2", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library, SOURCE, "-ldl"], check=True)
         path = directory / "disk_faults"
         path.write_bytes(bytes(SIZE))
         with path.open("r+b") as file:
             self.__dict__["memory"] = mmap.mmap(file.fileno(), SIZE)
         self.__dict__["environment"] = {
-            "LD_PRELOAD": str(library), "DISK_FAULTS": str(path), "DISK_FAULTS_ROOT": str(root)}
+            "LD_PRELOAD": preload_library("disk_faults"), "DISK_FAULTS": str(path), "DISK_FAULTS_ROOT": str(root)}
         self.space = -1
 
     def only(self, part: str):

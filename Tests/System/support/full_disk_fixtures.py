@@ -52,7 +52,7 @@ def make_topic(address, name="t", partitions=1, **config):
 def keys(address, topic="t"):
     """Reads all of partition 0 and returns a map from offset to key."""
     consumer = confluent_kafka.Consumer({"bootstrap.servers": address, "group.id": "none", "enable.auto.commit": False,
-                                         "enable.partition.eof": True, "auto.offset.reset": "earliest"})
+                                         "enable.partition.eof": True, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 10})
     consumer.assign([confluent_kafka.TopicPartition(topic, 0, confluent_kafka.OFFSET_BEGINNING)])
     found = {}
     while True:

@@ -1,11 +1,16 @@
 """The program under test, port allocation, and broker processes."""
+import atexit
+import functools
 import itertools
 import os
 import pathlib
 import re
+import resource
+import shutil
 import signal
 import socket
 import subprocess
+import tempfile
 import time
 
 import pytest
@@ -33,14 +38,36 @@ PORTS = itertools.cycle(worker_ports(
     int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")), int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", 1))))
 
 
+def subprocess_cpu_seconds():
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
 def until(condition, seconds=120, description="the condition was not met"):
-    """Polls `condition` and returns its first truthy result."""
-    deadline = time.monotonic() + seconds
-    while not (found := condition()):
-        if time.monotonic() > deadline:
+    """Polls `condition` and returns its first truthy result.
+
+    A condition that runs a program is polled less often as the wait gets longer. At the full rate, it would take a third of a core.
+    """
+    start = time.monotonic()
+    while True:
+        cpu_before = subprocess_cpu_seconds()
+        if found := condition():
+            return found
+        elapsed = time.monotonic() - start
+        if elapsed > seconds:
             raise TimeoutError(f"not within {seconds} s: {description}")
-        time.sleep(0.02)
-    return found
+        has_run_program = subprocess_cpu_seconds() > cpu_before
+        time.sleep(min(0.02 + elapsed / 4, 0.5) if has_run_program else 0.02)
+
+
+@functools.cache
+def preload_library(name):
+    """Compiles `name`.c of this directory for LD_PRELOAD, once per process, and returns the path of the library."""
+    directory = tempfile.mkdtemp(prefix="martlet-preload-")
+    atexit.register(shutil.rmtree, directory)
+    library = f"{directory}/{name}.so"
+    subprocess.run(["gcc", "-O2", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library, SUPPORT / f"{name}.c", "-ldl"], check=True)
+    return library
 
 
 def free_port() -> int:
@@ -51,6 +78,15 @@ def free_port() -> int:
                 return port
             except OSError:
                 continue
+
+
+def listening_ports():
+    """Yields the listening TCP ports. The kernel lists them first, and takes long to list the connections after them."""
+    for path in sorted(pathlib.Path("/proc/net").glob("tcp*")):
+        with path.open() as table:
+            rows = map(str.split, itertools.islice(table, 1, None))
+            for row in itertools.takewhile(lambda row: row[3] == "0A", rows):
+                yield int(row[1].rpartition(":")[2], 16)
 
 
 def run_as_root(*args):
@@ -138,9 +174,7 @@ class Broker:
                 wanted = [*(wanted or [self.port]), getattr(self, attribute)]
         if len(wanted) < 2:
             return True
-        rows = [line.split() for table in pathlib.Path("/proc/net").glob("tcp*") for line in table.read_text().splitlines()[1:]]
-        found = [int(row[1].rpartition(":")[2], 16) for row in rows if row[3] == "0A"]
-        return all(port in found for port in wanted)
+        return all(port in listening_ports() for port in wanted)
 
     def stop(self):
         self.process.send_signal(signal.SIGTERM)

@@ -99,7 +99,7 @@ def read(servers, topic, partition, seconds=60):
     """Returns all records of a partition as (offset, number) pairs."""
     consumer = Consumer({
         "bootstrap.servers": servers, "group.id": "none", "enable.auto.commit": False, "enable.partition.eof": True,
-        "auto.offset.reset": "error", "check.crcs": True, "log_level": 0})
+        "auto.offset.reset": "error", "check.crcs": True, "fetch.wait.max.ms": 10, "log_level": 0})
     consumer.assign([TopicPartition(topic, partition, 0)])
     found = []
     try:
