@@ -112,7 +112,7 @@ def test_connection_metrics_limits_and_shutdown_apply_to_amqp(make_amqp):
     (lambda c: publish(c, "q", "a", user_id="other"), 406, "user_id property set to 'other'"),
     (lambda c: publish(c, "q", bytes((16 << 20) + 1)), 406, "larger than configured max size 16777216"),
 ])
-def test_channel_error_closes_only_its_channel(channel, act, code, text):
+def test_channel_error_closes_only_its_channel(amqp, channel, act, code, text):
     declare(channel, "q")
     with pytest.raises(ChannelClosedByBroker, match=re.escape(text)) as closed:
         act(channel)

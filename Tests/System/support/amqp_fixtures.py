@@ -1,4 +1,5 @@
 """Fixtures and helpers that test_amqp.py shares with other tests."""
+import itertools
 import socket
 import struct
 
@@ -8,6 +9,7 @@ from harness import free_port, until
 from management import Api, request
 
 HEADER = b"AMQP\0\0\x09\x01"
+_host_numbers = itertools.count()
 
 
 @pytest.fixture
@@ -42,8 +44,16 @@ def connect(broker, **parameters):
 
 
 @pytest.fixture
-def channel(amqp):
-    return connect(amqp).channel()
+def channel(request):
+    """A channel to the test's `amqp` broker or, if it has none, to a new virtual host on the shared broker."""
+    if "amqp" in request.fixturenames:
+        yield connect(request.getfixturevalue("amqp")).channel()
+        return
+    broker = request.getfixturevalue("shared_broker")
+    host = f"host-{next(_host_numbers)}"
+    broker.api("PUT", f"vhosts/{host}")
+    yield connect(broker, virtual_host=host).channel()
+    broker.api("DELETE", f"vhosts/{host}")
 
 
 def declare(channel, name="", temporary=False, **arguments):
