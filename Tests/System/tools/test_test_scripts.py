@@ -14,7 +14,6 @@ echo "$call" >>"$CALLS"
 [[ "$call" != *"$FAIL"* ]] || exit 1
 case "$call" in
     *--list*) printf '%s\\n' {" ".join(NAMES)} ;;
-    simulate* | control*) sleep 0.2; echo "1 passed, 0 failed" ;;
     *xctest*) echo "Test run with 1 test passed" ;;
 esac
 """
@@ -24,8 +23,8 @@ esac
 def run(tmp_path):
     """Returns a function that runs a script in a copy of the tree, and returns its result and the calls that it made."""
     shutil.copytree(ROOT / "Tools/scripts", tmp_path / "Tools/scripts")
-    for path in [*(f"Tools/scripts/{name}" for name in ("build", "install", "fuzz", "mutants", "thread-sanitizer")),
-                 *(f".venv/bin/{name}" for name in ("python3", "make", "swift")), ".build/mutants/.build/control",
+    for path in [*(f"Tools/scripts/{name}" for name in ("build", "install", "fuzz", "mutants", "search", "thread-sanitizer")),
+                 *(f".venv/bin/{name}" for name in ("python3", "make", "swift")), ".build/search/debug/simulate",
                  *(f".build/{build}/{name}" for build in ("release", "quick/release")
                    for name in ("martlet", "ProduceConsume", "simulate", "martletPackageTests.xctest"))]:
         (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
@@ -53,7 +52,7 @@ def test_the_parts_together_run_every_scenario_fuzzer_patch_and_directory(run):
     for program in ("fuzz", "mutants"):
         assert sorted(word for call in calls if call[0] == program for word in call if word in NAMES) == NAMES
     shards = [part for part in run("check", "list")[0].stdout.split() if part.startswith("simulation-")]
-    assert {call[2] for part in shards for call in run("check", part)[1] if call[:2] == ["simulate", "--only"]} == set(NAMES)
+    assert {name for part in shards for call in run("check", part)[1] if call[0] == "search" for name in call[3:]} == set(NAMES)
     words = [word for call in calls if call[0] == "python3" for word in call]
     ignored = {word.removeprefix("--ignore=") for word in words if word.startswith("--ignore=")}
     assert ignored == {word for word in words if word.startswith("Tests/System/")}
@@ -62,7 +61,7 @@ def test_the_parts_together_run_every_scenario_fuzzer_patch_and_directory(run):
 
 @pytest.mark.parametrize(("part", "fail"), [
     ("standard", "pytest"), ("swift", "xctest"), ("seeds", "build release"), ("system-kafka", "pytest"),
-    ("simulation-1", "--only name-4"), ("simulation-1", "--list"), ("exclusivity", "--only name-8"), ("fuzz-1", "fuzz name"),
+    ("simulation-1", "name-4"), ("simulation-1", "--list"), ("exclusivity", "name-8"), ("fuzz-1", "fuzz name"),
     ("fuzz-1", "--list"), ("mutants-1", "mutants"), ("thread-sanitizer", "thread-sanitizer")])
 def test_a_failure_fails_its_part(run, part, fail):
     assert run("check", part, fail=fail)[0].returncode == 1
