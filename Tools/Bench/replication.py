@@ -22,7 +22,7 @@ import measuring
 from measuring import Metrics, Server, free_port, rounds, server_kinds, used
 
 sys.path.insert(0, str(measuring.ROOT / "Tests/System/support"))
-from quorum_fixtures import Node  # noqa: E402
+from clusters import Node  # noqa: E402
 
 RECORDS = 64
 BATCHES = int(os.environ.get("BATCHES", "16000"))

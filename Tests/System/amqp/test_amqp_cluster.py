@@ -14,15 +14,14 @@ import urllib.parse
 
 import pika
 import pytest
-from amqp_cluster_fixtures import AmqpCluster, address, stop
+from clusters import SHORT_SESSION, AmqpCluster, amqp_address, live, stop
 from command_line import martlet
 from confluent_kafka import ElectionType, TopicPartition
 from confluent_kafka.admin import AdminClient
-from harness import FULL, resume_process, pause, until
+from harness import FULL, pause, resume_process, until
 from management import request
 from pika.exceptions import AMQPError, ChannelClosedByBroker
 from queue_clients import KafkaClient
-from quorum_fixtures import SHORT_SESSION, live
 from replication_fixtures import described
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
@@ -387,14 +386,14 @@ class ChaosWorkload:
         def ended(*_):
             connection.ioloop.stop()
 
-        connection = pika.SelectConnection(address(node), lambda _: connection.channel(on_open_callback=opened), ended, ended)
+        connection = pika.SelectConnection(amqp_address(node), lambda _: connection.channel(on_open_callback=opened), ended, ended)
         connection.ioloop.start()
         connection.ioloop.close()
 
     def _work(self, name, node, queue):
         while self.is_working:
             try:
-                with pika.BlockingConnection(address(node)) as connection:
+                with pika.BlockingConnection(amqp_address(node)) as connection:
                     self._work_on(connection.channel(), name, queue)
             except (AMQPError, pika.adapters.utils.connection_workflow.AMQPConnectorException) as error:
                 self.errors[getattr(error, "reply_text", type(error).__name__)] += 1

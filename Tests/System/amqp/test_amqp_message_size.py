@@ -6,8 +6,8 @@ import zlib
 
 import pika
 import pytest
-from amqp_cluster_fixtures import AmqpCluster, stop
 from amqp_fixtures import connect, declare, make_amqp, publish  # noqa: F401
+from clusters import AmqpCluster, stop
 from command_line import martlet
 from confluent_kafka import Consumer, TopicPartition
 from harness import FULL, until

@@ -10,8 +10,8 @@ import threading
 
 import pika
 import pytest
-from amqp_cluster_fixtures import AmqpCluster, address
 from amqp_fixtures import amqp, channel, connect, consume, count, declare, drain, make_amqp, publish, pump  # noqa: F401
+from clusters import AmqpCluster, amqp_address
 from command_line import martlet
 from confluent_kafka import KafkaException, Producer
 from disk_faults import FaultyDisk
@@ -409,7 +409,7 @@ def test_a_commit_cannot_acknowledge_a_message_that_went_to_another_consumer(tmp
     try:
         cluster.restart_stopped_nodes()
         leader, home, _ = cluster.declare("jobs")
-        rival, worker = cluster.channel(leader), pika.BlockingConnection(address(home)).channel()
+        rival, worker = cluster.channel(leader), pika.BlockingConnection(amqp_address(home)).channel()
         publish(rival, "jobs", "x")
         worker.tx_select()
         worker.basic_ack(worker.basic_get("jobs")[0].delivery_tag)
@@ -425,7 +425,7 @@ def test_a_commit_cannot_acknowledge_a_message_that_went_to_another_consumer(tmp
 
         # This worker gets the message twice, and must not store two results.
         declare(rival, "results")
-        worker = pika.BlockingConnection(address(home)).channel()
+        worker = pika.BlockingConnection(amqp_address(home)).channel()
         worker.tx_select()
         until(lambda: worker.basic_get("jobs")[0])
         home.process.send_signal(signal.SIGSTOP)
@@ -451,7 +451,7 @@ def test_a_commit_that_is_repeated_at_a_new_leader_cannot_claim_another_consumer
         cluster.restart_stopped_nodes()
         leader, home, _ = cluster.declare("jobs")
         publish(cluster.channel(leader), "jobs", "x")
-        rival, worker = (pika.BlockingConnection(address(node)).channel() for node in (leader, home))
+        rival, worker = (pika.BlockingConnection(amqp_address(node)).channel() for node in (leader, home))
         for each in (rival, worker):
             each.tx_select()
         worker.basic_ack(worker.basic_get("jobs")[0].delivery_tag)
@@ -480,7 +480,7 @@ def test_numbers_move_exactly_once_while_each_broker_is_killed(tmp_path):
 
     def move(first):
         for node in itertools.islice(itertools.cycle(cluster.nodes), first, None):
-            with contextlib.suppress(AMQPError, OSError), pika.BlockingConnection(address(node)) as connection:
+            with contextlib.suppress(AMQPError, OSError), pika.BlockingConnection(amqp_address(node)) as connection:
                 worker = connection.channel()
                 worker.basic_qos(prefetch_count=5)
                 worker.tx_select()
@@ -503,7 +503,7 @@ def test_numbers_move_exactly_once_while_each_broker_is_killed(tmp_path):
         cluster.restart_stopped_nodes()
         for queue in ("in", "out"):
             cluster.declare(queue)
-        with pika.BlockingConnection(address(cluster.nodes[0])) as connection:
+        with pika.BlockingConnection(amqp_address(cluster.nodes[0])) as connection:
             feeder = connection.channel()
             feeder.tx_select()
             publish(feeder, "in", *map(str, range(total)))

@@ -1,7 +1,7 @@
 """The consumer arguments x-selector, x-browse, x-message-groups and x-exclusive-standby."""
 import pytest
-from amqp_cluster_fixtures import AmqpCluster
 from amqp_fixtures import amqp, channel, count, declare, drain, make_amqp, publish, pump  # noqa: F401
+from clusters import AmqpCluster
 from command_line import martlet
 from confluent_kafka import Producer
 from pika.exceptions import ChannelClosedByBroker

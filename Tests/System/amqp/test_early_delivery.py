@@ -7,11 +7,11 @@ import confluent_kafka
 import pytest
 from amqp_fixtures import connect, consume, declare, drain, make_amqp, method, publish, pump  # noqa: F401
 from bulk_amqp import BASIC_ACK, BASIC_NACK, BulkClient, message
+from clusters import cluster, live, make_node  # noqa: F401
 from disk_faults import FaultyDisk
 from harness import free_port, until
 from kafka import TopicPartition
 from kafka.admin import KafkaAdminClient
-from quorum_fixtures import cluster, live, make_node  # noqa: F401
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ from amqp_fixtures import amqp, connect, count, declare, make_amqp, publish  # n
 from command_line import martlet
 from disk_faults import FaultyDisk
 from harness import until
-from mirror_fixtures import begin_transaction, produce, producer, send, values
+from kafka_helpers import begin_transaction, produce, producer, send, values
 from pika.exceptions import NackError
 
 # ruff: noqa: F811

@@ -7,8 +7,8 @@ import subprocess
 import pika
 import pytest
 from admin_listener import send_request
-from amqp_cluster_fixtures import AmqpCluster, stop
 from amqp_fixtures import connect, drain
+from clusters import AmqpCluster, stop
 from command_line import run_martlet
 from confluent_kafka.admin import AdminClient
 from harness import BINARY, free_port, until

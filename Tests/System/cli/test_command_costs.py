@@ -10,7 +10,7 @@ import pytest
 from command_line import run_martlet
 from group_commands_fixtures import cluster, martlet  # noqa: F401
 from harness import BINARY
-from mirror_scenarios import batches
+from kafka_helpers import batches
 
 
 def run(cluster, *args, data=None):

@@ -9,8 +9,8 @@ import time
 
 import pytest
 from access_fixtures import AuthBroker
+from clusters import cluster, live, make_node  # noqa: F401
 from harness import BINARY, ROOT, free_port, until
-from quorum_fixtures import cluster, live, make_node  # noqa: F401
 
 
 class Scripts:

@@ -7,8 +7,7 @@ import subprocess
 import pytest
 from command_line import run_martlet
 from harness import BINARY, pause, resume_process, until
-from lossy_proxy import END_TXN, PRODUCE, LossyProxy
-from rewriting_proxy import RewritingProxy
+from proxies import END_TXN, PRODUCE, KafkaProxy, LossyProxy
 
 
 @pytest.fixture
@@ -107,7 +106,7 @@ def test_last_records_skip_offsets_without_a_record(martlet):
 
 @pytest.mark.parametrize(("lines", "is_interrupted"), [("abcde", False), ("ab", True)])
 def test_only_the_records_of_an_unanswered_commit_are_possibly_stored(make_broker, lines, is_interrupted):
-    proxy = LossyProxy(0, seed=0, loss=1, api=END_TXN)
+    proxy = LossyProxy(loss=1, api=END_TXN)
     proxy.target = make_broker(f"advertised.listeners=PLAINTEXT://127.0.0.1:{proxy.port}").port
     address = f"127.0.0.1:{proxy.port}"
     options = [] if is_interrupted else ["--commit-every", "2"]
@@ -126,7 +125,7 @@ def test_only_the_records_of_an_unanswered_commit_are_possibly_stored(make_broke
 
 
 def test_records_without_a_response_are_unconfirmed_instead_of_not_stored(make_broker):
-    proxy = LossyProxy(0, seed=0, loss=1)
+    proxy = LossyProxy(loss=1)
     proxy.target = make_broker(f"advertised.listeners=PLAINTEXT://127.0.0.1:{proxy.port}").port
     address = f"127.0.0.1:{proxy.port}"
     run_martlet("topic", "create", "t", "-p", 1, "-b", address)
@@ -137,7 +136,7 @@ def test_records_without_a_response_are_unconfirmed_instead_of_not_stored(make_b
 
 
 def test_records_whose_retry_is_rejected_are_unconfirmed(make_broker):
-    proxy = LossyProxy(0, seed=0, loss=1)
+    proxy = LossyProxy(loss=1)
     proxy.target = make_broker(f"advertised.listeners=PLAINTEXT://127.0.0.1:{proxy.port}").port
     address = f"127.0.0.1:{proxy.port}"
     run_martlet("topic", "create", "t", "-p", 1, "-b", address)
@@ -157,7 +156,7 @@ def test_records_whose_retry_is_rejected_are_unconfirmed(make_broker):
 
 @pytest.mark.parametrize("bootstraps_from_proxy", [False, True])
 def test_produce_without_acks_fails_if_the_connection_closes_during_the_flush(make_broker, bootstraps_from_proxy):
-    proxy = RewritingProxy(0)
+    proxy = KafkaProxy()
     broker = make_broker(f"advertised.listeners=PLAINTEXT://{proxy.address}")
     proxy.target = broker.port
     run_martlet("topic", "create", "t", "-p", 1, "-b", proxy.address)

@@ -12,7 +12,7 @@ from confluent_kafka import Producer
 from console_fixtures import MARKUP, record, run
 from console_pages_fixtures import cells, page, search
 from harness import BINARY
-from rewriting_proxy import RewritingProxy
+from proxies import KafkaProxy
 
 LARGE_EU = "region = 'eu' AND amount > 100"
 
@@ -112,7 +112,7 @@ def test_broker_sends_only_matching_batches(make_broker):
 
 
 def test_result_is_the_same_if_the_broker_ignores_the_selector(make_broker):
-    proxy = RewritingProxy(target=0)
+    proxy = KafkaProxy()
     renamed = []
 
     def rename_term(request):

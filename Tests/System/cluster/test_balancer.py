@@ -4,12 +4,12 @@ import time
 
 import pytest
 from admin_listener import admin_port, send_request
+from clusters import cluster, live, make_node, voter_list  # noqa: F401
 from command_line import martlet
 from confluent_kafka import Producer
 from harness import FULL, free_port, until
 from history import Writer
 from operations_fixtures import check
-from quorum_fixtures import cluster, live, make_node  # noqa: F401
 from replication_fixtures import addresses, consume, make
 
 PARTITIONS = 24
@@ -62,7 +62,7 @@ def metric(node, name):
 def test_cluster_is_rebalanced_after_adding_and_losing_a_node(make_node):
     ports = [free_port() for _ in range(3)]
     common = {
-        "controller_quorum_voters": ",".join(f"{n}@127.0.0.1:{port}" for n, port in enumerate(ports, 1)),
+        "controller_quorum_voters": voter_list(ports),
         "martlet_admin_listener": "http://127.0.0.1:0", "martlet_amqp_listeners": "", "martlet_balance_interval_ms": 500,
         "martlet_balance_bytes_per_second": RATE, "martlet_balance_replace_after_ms": -1}
     five_nodes = [make_node(port, martlet_balance_capacity_bytes=size * RECORDS * 1000, **common)

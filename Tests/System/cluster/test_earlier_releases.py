@@ -8,26 +8,16 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pika
 import pytest
-from amqp_cluster_fixtures import AmqpCluster, address, stop
 from amqp_fixtures import connect, drain
+from clusters import AmqpCluster, amqp_address, stop
 from command_line import martlet, read_metrics
 from confluent_kafka import Consumer, TopicPartition
 from harness import BINARY, Broker, free_port, until
 from history import Writer, find_anomalies
 from java_programs import java_command
 from jms_fixtures import PROGRAMS
-from mirror_fixtures import (
-    ISOLATION_LEVELS,
-    Mirror,
-    assert_same_records,
-    begin_transaction,
-    create_topic,
-    producer,
-    records,
-    send,
-    topic_settings,
-    values,
-)
+from kafka_helpers import begin_transaction, create_topic, producer, records, send, topic_settings, values
+from mirror_fixtures import ISOLATION_LEVELS, Mirror, assert_same_records
 from remoting_client import COMMIT, ROLLBACK, Client
 
 RELEASES = os.environ.get("MARTLET_RELEASES", "").split()
@@ -121,7 +111,7 @@ class AmqpTraffic:
     def run(self):
         numbers, nodes = itertools.count(), itertools.cycle(self.cluster.nodes)
         while not self.stopping.wait(0.02):
-            with contextlib.suppress(pika.exceptions.AMQPError), pika.BlockingConnection(address(next(nodes))) as connection:
+            with contextlib.suppress(pika.exceptions.AMQPError), pika.BlockingConnection(amqp_address(next(nodes))) as connection:
                 channel = connection.channel()
                 channel.confirm_delivery()
                 for number in itertools.islice(numbers, 100):
@@ -138,7 +128,6 @@ class AmqpTraffic:
 @pytest.fixture
 def old_cluster(tmp_path):
     cluster = AmqpCluster(tmp_path, has_links=False)
-    cluster.address = cluster.servers
     for node in cluster.nodes:
         node.program, node.rocketmq_port = RELEASES[-1], free_port()
         node.settings["martlet.openwire.listeners"] = f"tcp://127.0.0.1:{free_port()}"
@@ -166,7 +155,7 @@ def use_new_features(cluster):
     until(lambda: not any(map(has_waiting_feature, cluster.nodes)))
     for queue in "pending", "committed":
         cluster.declare(queue)
-    with pika.BlockingConnection(address(cluster.nodes[0])) as connection:
+    with pika.BlockingConnection(amqp_address(cluster.nodes[0])) as connection:
         channel = connection.channel()
         channel.tx_select()
         for body in NUMBERS:

@@ -1,11 +1,11 @@
 """Static voters (kraft.version 0), and the upgrade to voters stored in the metadata log (KIP-853)."""
 import json
 
+from clusters import cluster, create, make_node, nodes  # noqa: F401
 from command_line import martlet, run_martlet
 from harness import until
 from kafka.admin import KafkaAdminClient
 from operations_fixtures import healthy
-from quorum_fixtures import cluster, create, live, make_node, nodes  # noqa: F401
 from replication_fixtures import three_nodes  # noqa: F401
 
 

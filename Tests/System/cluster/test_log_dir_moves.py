@@ -7,6 +7,7 @@ import signal
 import threading
 
 import pytest
+from clusters import cluster, live, make_node, voter_list  # noqa: F401
 from command_line import run_martlet
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -14,7 +15,6 @@ from disk_faults import FaultyDisk
 from harness import free_port, until
 from kafka import errors
 from kafka.admin import KafkaAdminClient
-from quorum_fixtures import cluster, live, make_node  # noqa: F401
 from replication_fixtures import addresses, described, in_sync, make
 
 TOPIC = "moved"
@@ -389,7 +389,7 @@ def test_invalid_moves_return_the_same_errors_as_kafka(make_jbod, tmp_path):
 def jbod_cluster(make_node, tmp_path):
     """Three nodes with two log directories each. The metadata log is in the first directory."""
     controllers = [free_port() for _ in range(3)]
-    voters = ",".join(f"{n}@127.0.0.1:{port}" for n, port in enumerate(controllers, 1))
+    voters = voter_list(controllers)
     created = []
     for number, port in enumerate(controllers, 1):
         paths = [tmp_path / f"{number}-{name}" for name in ("a", "b")]

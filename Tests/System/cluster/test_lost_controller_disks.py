@@ -9,10 +9,10 @@ import subprocess
 import command_line
 import data_files
 import pytest
+from clusters import cluster, create, live, make_node, topics, voter_list  # noqa: F401
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from harness import free_port, until
-from quorum_fixtures import cluster, create, live, make_node, topics  # noqa: F401
 
 martlet = functools.partial(command_line.run_martlet, check=False, stdin=subprocess.DEVNULL)
 
@@ -21,7 +21,7 @@ METADATA = "__cluster_metadata-0"
 
 def make_voters(make_node, count=3, **settings):
     ports = [free_port() for _ in range(count)]
-    voters = ",".join(f"{n}@127.0.0.1:{port}" for n, port in enumerate(ports, 1))
+    voters = voter_list(ports)
     return [make_node(port, controller_quorum_voters=voters, **settings) for port in ports]
 
 

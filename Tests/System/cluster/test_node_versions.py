@@ -1,10 +1,10 @@
 """`martlet cluster nodes` and the console show the version and commit of each node."""
 import json
 
+from clusters import cluster, make_node  # noqa: F401
 from command_line import martlet, run_martlet
 from console_pages_fixtures import page
 from harness import free_port, until
-from quorum_fixtures import cluster, make_node  # noqa: F401
 
 
 def test_brokers_and_dedicated_controllers_show_their_versions(make_node):  # noqa: F811

@@ -7,13 +7,12 @@ import sys
 
 import pytest
 from admin_listener import admin_port, send_request
+from clusters import cluster, is_open, live, make_node, nodes, stop, topics, voter_list  # noqa: F401
 from command_line import martlet
 from confluent_kafka import Producer
-from harness import BINARY, FULL, ROOT, free_port, resume_process, pause, until
+from harness import BINARY, FULL, ROOT, free_port, pause, resume_process, until
 from history import Writer
-from missing_records_fixtures import stop
 from operations_fixtures import check, healthy, node_of
-from quorum_fixtures import cluster, is_open, live, make_node, nodes, topics  # noqa: F401
 from replication_fixtures import addresses, consume, described, in_sync, make, produce, three_nodes  # noqa: F401
 
 CHAOS_SECONDS = 600 if FULL else 160
@@ -132,7 +131,7 @@ def test_health_waits_for_the_expected_number_of_brokers(make_node):
 
 def test_node_waiting_for_quorum_reports_the_missing_voters(make_node):
     ports = [free_port() for _ in range(3)]
-    voters = ",".join(f"{n}@127.0.0.1:{port}" for n, port in enumerate(ports, 1))
+    voters = voter_list(ports)
     node = make_node(ports[0], controller_quorum_voters=voters)
     node.start()
     until(lambda: is_open(ports[0]))
@@ -214,6 +213,7 @@ def test_manual_unclean_election_immediately_elects_an_out_of_sync_replica(three
 
 
 @pytest.mark.release
+@pytest.mark.starts_first
 def test_node_network_and_disk_faults_lose_no_records():
     result = subprocess.run(
         [sys.executable, str(ROOT / "Tools/scripts/chaos"), str(CHAOS_SECONDS), "20261121"], capture_output=True, text=True,
@@ -236,7 +236,7 @@ def voter_silence(nodes, voter):
 def test_lost_voter_is_reported_by_console_health_doctor_and_metrics(make_node):
     """All brokers are healthy, so only the quorum state reveals the lost voter."""
     ports = [free_port() for _ in range(3)]
-    settings = {"controller_quorum_voters": ",".join(f"{n}@127.0.0.1:{port}" for n, port in enumerate(ports, 1)),
+    settings = {"controller_quorum_voters": voter_list(ports),
                 "martlet_admin_listener": "http://127.0.0.1:0"}
     brokers = [make_node(port, **settings) for port in ports[:2]]
     voter = make_node(ports[2], **settings, process_roles="controller", listeners=f"CONTROLLER://127.0.0.1:{ports[2]}")

@@ -6,9 +6,9 @@ import json
 import signal
 import subprocess
 
+from clusters import cluster, create, is_open, live, make_node, nodes, topics, voter_list  # noqa: F401
 from command_line import martlet, random_uuid, run_martlet
-from harness import BINARY, free_port, resume_process, pause, has_signal_handlers, until
-from quorum_fixtures import cluster, create, is_open, live, make_node, nodes, topics  # noqa: F401
+from harness import BINARY, free_port, has_signal_handlers, pause, resume_process, until
 
 
 def test_three_nodes_elect_another_controller(nodes):
@@ -52,7 +52,7 @@ def test_command_sent_to_a_controller_port_explains_the_mistake(make_node):
 
 def test_node_waiting_for_quorum_shuts_down_gracefully(make_node):
     ports = [free_port() for _ in range(3)]
-    voters = ",".join(f"{n}@127.0.0.1:{port}" for n, port in enumerate(ports, 1))
+    voters = voter_list(ports)
     node = make_node(ports[0], controller_quorum_voters=voters)
     # Send SIGTERM first as soon as the node handles signals, then once its port is open and it is waiting for the
     # quorum.

@@ -1,9 +1,9 @@
 """Automatic rebalancing returns leadership to a restarted broker only once its peers reach its inter-broker listener."""
 import pytest
+from clusters import cluster, live, make_node, stop, voter_list  # noqa: F401
 from command_line import martlet
 from harness import free_port, until
-from lossy_proxy import LossyProxy
-from quorum_fixtures import cluster, live, make_node  # noqa: F401
+from proxies import Proxy
 from replication_fixtures import described, in_sync, make
 
 BALANCER = {"martlet_balance": "on", "martlet_balance_interval_ms": 200, "auto_leader_rebalance_enable": "false"}
@@ -17,7 +17,7 @@ class UnreachablePeerCluster:
         self.proxy = proxy
         ports = [free_port() for _ in range(1 if has_dedicated_controller else 3)]
         settings = settings | {
-            "controller_quorum_voters": ",".join(f"{n}@127.0.0.1:{port}" for n, port in enumerate(ports, 1)),
+            "controller_quorum_voters": voter_list(ports),
             "martlet_admin_listener": "", "martlet_amqp_listeners": ""}
         self.controllers = [make_node(port, **settings) for port in ports]
         self.nodes = [make_node(**settings) for _ in range(3)] if has_dedicated_controller else self.controllers
@@ -42,8 +42,7 @@ class UnreachablePeerCluster:
         self.proxy.target = self.internal[node] if node else free_port()
 
     def restart(self, node):
-        node.process.terminate()
-        assert node.process.wait(60) == 0
+        stop(node)
         node.start()
         until(lambda: node.number in live(node.address))
         in_sync([node], "orders", 3)
@@ -54,7 +53,7 @@ class UnreachablePeerCluster:
 
 @pytest.fixture
 def proxy():
-    created = LossyProxy(0, seed=0, loss=0)
+    created = Proxy()
     yield created
     created.close()
 

@@ -2,9 +2,9 @@
 import contextlib
 
 from admin_listener import send_request
+from clusters import cluster, live, make_node  # noqa: F401
 from command_line import martlet
 from harness import free_port, until
-from quorum_fixtures import cluster, live, make_node  # noqa: F401
 from replication_fixtures import described, in_sync, produce
 
 

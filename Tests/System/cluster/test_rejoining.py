@@ -4,13 +4,13 @@ import shutil
 import threading
 
 import pytest
+from clusters import cluster, live, make_node, stop, topics  # noqa: F401
 from command_line import martlet
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 from harness import free_port, until
-from lossy_proxy import LossyProxy, read_frame, shut_down
-from missing_records_fixtures import fill, read, stop
-from quorum_fixtures import cluster, live, make_node, topics  # noqa: F401
+from missing_records_fixtures import fill, read
+from proxies import KafkaProxy
 from replication_fixtures import addresses, described, in_sync
 
 MAINTENANCE = {"log_cleaner_backoff_ms": 100, "log_retention_check_interval_ms": 100, "log_initial_task_delay_ms": 0}
@@ -164,30 +164,17 @@ def test_throttle_does_not_keep_the_high_watermark_stopped(start_brokers):
     until(lambda: offsets(leader, OffsetSpec.latest()) == {10}, 20)
 
 
-class StallingProxy(LossyProxy):
-    """Withholds all responses while `is_open` is clear."""
-
-    def __init__(self):
-        super().__init__(target=0, seed=0, loss=0)
-        self.is_open = threading.Event()
-        self.is_open.set()
-
-    def _forward_responses(self, broker, client, candidates):
-        with contextlib.suppress(OSError):
-            while (frame := read_frame(broker)) is not None:
-                self.is_open.wait()
-                client.sendall(frame)
-        shut_down(client, broker)
-
-
 def test_log_of_a_deleted_topic_does_not_win_an_election(start_brokers):
-    with contextlib.closing(StallingProxy()) as proxy:
+    is_forwarding = threading.Event()
+    is_forwarding.set()
+    with contextlib.closing(KafkaProxy()) as proxy:
+        proxy.on_response = lambda request, frame: is_forwarding.wait() and frame
         brokers = start_brokers(proxy, broker_session_timeout_ms=120000, replica_lag_time_max_ms=2000)
         leader, complete, _ = brokers
         create(leader, [2, 3, 4], {"min.insync.replicas": "2"})
         fill(leader.address, "t", count=50)
         in_sync(brokers, "t", 3)
-        proxy.is_open.clear()
+        is_forwarding.clear()
         admin = AdminClient({"bootstrap.servers": leader.address})
         with contextlib.suppress(KafkaException):
             admin.delete_topics(["t"], operation_timeout=1)["t"].result(30)
@@ -203,6 +190,6 @@ def test_log_of_a_deleted_topic_does_not_win_an_election(start_brokers):
         leader.start()
         until(lambda: 'awaiting="broker 4"' in leader.log.read_text() or "transferring" in leader.log.read_text())
         assert "transferring" not in leader.log.read_text()
-        proxy.is_open.set()
+        is_forwarding.set()
         in_sync(brokers, "t", 3)
         assert len(read(addresses(brokers), "t")) == 10

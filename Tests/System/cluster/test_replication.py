@@ -4,13 +4,13 @@ import time
 
 import kafka
 import pytest
+from clusters import cluster, live, make_node, nodes, topics, voter_list  # noqa: F401
 from confluent_kafka import Consumer, ElectionType, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-from harness import free_port, resume_process, pause, until
+from harness import free_port, pause, resume_process, until
 from kafka import TopicPartition as KafkaPartition
 from kafka.admin import KafkaAdminClient
-from quorum_fixtures import cluster, live, make_node, nodes, topics  # noqa: F401
-from replication_fixtures import addresses, consume, described, in_sync, make, is_transient, produce, three_nodes  # noqa: F401
+from replication_fixtures import addresses, consume, described, in_sync, is_transient, make, produce, three_nodes  # noqa: F401
 
 
 class CapturingLogger(logging.Logger):
@@ -322,7 +322,7 @@ def test_a_consumer_finds_its_offsets_when_the_coordinator_has_moved(three_nodes
 
 def test_offsets_topic_of_a_new_cluster_waits_for_all_brokers(make_node):
     controllers = [free_port() for _ in range(3)]
-    voters = ",".join(f"{n}@127.0.0.1:{port}" for n, port in enumerate(controllers, 1))
+    voters = voter_list(controllers)
     nodes = [make_node(port, controller_quorum_voters=voters) for port in controllers]
     consumer = Consumer({"bootstrap.servers": addresses(nodes), "group.id": "early", "auto.offset.reset": "earliest"})
     consumer.subscribe(["t"])

@@ -7,9 +7,9 @@ import urllib.parse
 import pika
 import pytest
 from amqp_fixtures import connect, drain
+from clusters import cluster, make_node  # noqa: F401
 from command_line import martlet
 from harness import free_port, until
-from quorum_fixtures import cluster, make_node  # noqa: F401
 from raw_client import RawClient
 
 SELECTORS_LEVEL = 6

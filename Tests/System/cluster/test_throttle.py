@@ -4,11 +4,11 @@ import subprocess
 import time
 
 import pytest
+from clusters import cluster, live, make_node, nodes  # noqa: F401
 from command_line import martlet
 from confluent_kafka import KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
-from harness import BINARY, resume_process, pause, until
-from quorum_fixtures import cluster, live, make_node, nodes  # noqa: F401
+from harness import BINARY, pause, resume_process, until
 from replication_fixtures import addresses, described, in_sync, make, produce, three_nodes  # noqa: F401
 
 RATES = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")

@@ -6,9 +6,9 @@ import socket
 
 import pytest
 from admin_listener import SETTING, admin_port, send_request
+from clusters import cluster, make_node, voter_list  # noqa: F401
 from command_line import martlet, run_martlet
-from harness import free_port, resume_process, pause, until
-from quorum_fixtures import cluster, make_node  # noqa: F401
+from harness import free_port, pause, resume_process, until
 
 
 @pytest.fixture
@@ -127,7 +127,7 @@ def test_node_with_a_full_disk_is_live_but_not_ready(make_broker):
 
 def test_node_without_a_quorum_is_live_but_not_ready(make_node):  # noqa: F811
     controllers = [free_port() for _ in range(3)]
-    voters = ",".join(f"{number}@127.0.0.1:{port}" for number, port in enumerate(controllers, 1))
+    voters = voter_list(controllers)
     node = make_node(controllers[0], controller_quorum_voters=voters, martlet_admin_listener="http://127.0.0.1:0")
     node.start()
     port = admin_port(node)

@@ -7,8 +7,8 @@ from admin_listener import SETTING, send_request
 from console_fixtures import MARKUP, auth_broker, browser, log_in, port, post  # noqa: F401
 from console_pages_fixtures import cells, follow, page
 from harness import until
-from mirror_fixtures import SETTINGS, Mirror, create_topic, module_broker, run
-from stopped_mirror import overtake
+from kafka_helpers import create_topic, run
+from mirror_fixtures import SETTINGS, Mirror, module_broker, overtake
 
 
 @pytest.fixture

@@ -6,11 +6,11 @@ import struct
 
 import pytest
 from admin_listener import SETTING, send_request
+from clusters import cluster, live, make_node  # noqa: F401
 from confluent_kafka import Consumer, Producer, TopicPartition
-from console_fixtures import browser, auth_broker, log_in, port, post, run, shop  # noqa: F401
+from console_fixtures import auth_broker, browser, log_in, port, post, run, shop  # noqa: F401
 from console_pages_fixtures import page, rows
 from harness import free_port, until
-from quorum_fixtures import cluster, live, make_node  # noqa: F401
 from raw_client import RawClient
 
 

@@ -10,11 +10,11 @@ import urllib.request
 
 import pytest
 from admin_listener import admin_port, send_request
+from clusters import cluster, live, make_node, voter_list  # noqa: F401
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from harness import ROOT, free_port, until
-from quorum_fixtures import cluster, live, make_node  # noqa: F401
-from replication_fixtures import addresses, make, is_transient, produce
+from replication_fixtures import addresses, is_transient, make, produce
 
 PROGRAMS = ROOT / ".venv/prometheus/usr/bin"
 MONITORING = ROOT / "Docs/monitoring"
@@ -56,7 +56,7 @@ def expressions():
 @pytest.fixture
 def three_nodes(make_node):  # noqa: F811
     controllers = [free_port() for _ in range(3)]
-    voters = ",".join(f"{number}@127.0.0.1:{port}" for number, port in enumerate(controllers, 1))
+    voters = voter_list(controllers)
     nodes = [make_node(port, controller_quorum_voters=voters, martlet_admin_listener="http://127.0.0.1:0") for port in controllers]
     for node in nodes:
         node.start()

@@ -1,8 +1,8 @@
 """Runs the manual's procedures that need two clusters: mirrors, migration from a hosted Kafka, and disaster recovery."""
 import json
 
-from mirror_fixtures import SETTINGS, assert_same_records, create_topic, produce, values
-from mirror_fixtures import run as martlet
+from kafka_helpers import create_topic, produce, run as martlet, values
+from mirror_fixtures import SETTINGS, assert_same_records
 from tour_fixtures import commands, run, run_script
 
 DISASTER_RECOVERY = "Docs/operations/disaster-recovery.md"

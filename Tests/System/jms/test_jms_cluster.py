@@ -5,12 +5,11 @@ import time
 
 import pika
 import pytest
-from amqp_cluster_fixtures import AmqpCluster
+from clusters import SHORT_SESSION, AmqpCluster
 from harness import FULL, free_port
 from java_programs import java_command
 from jms_fixtures import PROGRAMS, manage_scheduler, run_jobs, scheduled, take_all
 from openwire_client import logged_in
-from quorum_fixtures import SHORT_SESSION
 
 pytestmark = [pytest.mark.release, pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")]
 

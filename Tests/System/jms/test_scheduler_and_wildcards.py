@@ -1,6 +1,5 @@
 """Schedules and queue wildcards with restarts, permissions and bad input. The Java jobs cover their ordinary use."""
 import resource
-import subprocess
 import time
 
 import pika
@@ -8,7 +7,7 @@ import pytest
 from amqp_fixtures import connect, count, make_amqp  # noqa: F401
 from command_line import martlet
 from crc32c import crc32c
-from harness import ROOT, free_port, until
+from harness import free_port, preload_library, until
 from jms_fixtures import jms, make_jms, manage_scheduler, scheduled, take_all  # noqa: F401
 from management import Api
 from openwire_client import Client, Refused, Type, logged_in, negotiated, topic
@@ -22,11 +21,10 @@ ENDLESS = {"AMQ_SCHEDULED_PERIOD": 100, "AMQ_SCHEDULED_REPEAT": -1}
 
 
 @pytest.fixture
-def clock_at(tmp_path):
+def clock_at():
     """Returns a function that makes the environment for a broker whose clock starts at a Unix time."""
-    source, library = ROOT / "Tests/System/support/shifted_clock.c", tmp_path / "shifted_clock.so"
-    subprocess.run(["gcc", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library, source], check=True)
-    return lambda seconds: {"LD_PRELOAD": str(library), "CLOCK_SHIFT": str(int(seconds - time.time()))}
+    library = preload_library("shifted_clock")
+    return lambda seconds: {"LD_PRELOAD": library, "CLOCK_SHIFT": str(int(seconds - time.time()))}
 
 
 def test_cron_jobs_catch_up_once_after_downtime_and_continue(make_jms, clock_at):

@@ -6,31 +6,18 @@ covered here.
 import json
 
 import pytest
+from clusters import cluster, make_node, nodes  # noqa: F401
 from command_line import martlet
 from confluent_kafka import ElectionType, IsolationLevel, KafkaException, TopicCollection, TopicPartition
 from confluent_kafka.admin import (
-    AclBinding,
-    AclOperation,
-    AclPermissionType,
-    AdminClient,
-    AlterConfigOpType,
-    ConfigEntry,
-    ConfigResource,
-    NewPartitions,
-    NewTopic,
-    OffsetSpec,
-    ResourcePatternType,
-    ResourceType,
-)
+    AclBinding, AclOperation, AclPermissionType, AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions,
+    NewTopic, OffsetSpec, ResourcePatternType, ResourceType)
 from harness import until
 from kafka import TopicPartition as KafkaPartition
-from kafka.admin import ConfigResource as KafkaResource
-from kafka.admin import ConfigResourceType, KafkaAdminClient
-from kafka.admin import NewPartitions as MorePartitions
-from kafka.admin import NewTopic as KafkaTopic
+from kafka.admin import (
+    ConfigResource as KafkaResource, ConfigResourceType, KafkaAdminClient, NewPartitions as MorePartitions, NewTopic as KafkaTopic)
 from kafka.protocol.admin.topics import ElectionType as KafkaElection
 from operations_fixtures import healthy, node_of
-from quorum_fixtures import cluster, live, make_node, nodes  # noqa: F401
 from replication_fixtures import addresses, consume, described, in_sync, make, produce, three_nodes  # noqa: F401
 
 EARLIEST, LATEST = -2, -1

@@ -3,13 +3,13 @@ import confluent_kafka
 import confluent_kafka.admin
 from clients import read_all
 from harness import FULL
-from lossy_proxy import LossyProxy
+from proxies import LossyProxy
 
 COUNT = 200_000 if FULL else 20_000
 
 
 def test_no_loss_or_duplicates_with_dropped_responses_and_broker_crashes(make_broker):
-    proxy = LossyProxy(0, seed=7, loss=0.05)
+    proxy = LossyProxy(loss=0.05, seed=7)
     broker = make_broker(f"advertised.listeners=PLAINTEXT://127.0.0.1:{proxy.port}")
     proxy.target = broker.port
     address = f"127.0.0.1:{proxy.port}"

@@ -13,13 +13,12 @@ import threading
 import command_line
 import pytest
 import recorded
-from access_fixtures import PASSWORDS, auth_broker  # noqa: F401
-from access_fixtures import run as run_as
+from access_fixtures import PASSWORDS, auth_broker, run as run_as  # noqa: F401
 from admin_listener import SETTING, admin_port, send_request
-from chaos_cluster import LoopbackCluster
+from clusters import LoopbackCluster
 from confluent_kafka import Consumer, Producer, TopicPartition
 from harness import FULL, SUPPORT, until
-from rewriting_proxy import RewritingProxy
+from proxies import KafkaProxy
 from streams_member import StreamsMember, subtopology, word_count
 
 martlet = functools.partial(command_line.martlet, stdin=subprocess.DEVNULL)
@@ -124,7 +123,7 @@ def test_reset_recognizes_repartition_topics_by_name_if_the_topology_is_unknown(
 
 @pytest.mark.parametrize("api", [SHARE_GROUP_DESCRIBE, STREAMS_GROUP_DESCRIBE])
 def test_unanswered_describe_is_not_reported_as_a_missing_group(make_broker, api):
-    proxy = RewritingProxy(0)
+    proxy = KafkaProxy()
     proxy.target = make_broker(f"advertised.listeners=PLAINTEXT://{proxy.address}").port
     martlet(proxy.address, "group", "members", "counts", code=3)
     proxy.on_request = lambda request: request.key != api

@@ -4,76 +4,36 @@ import itertools
 import threading
 
 import pytest
+from clusters import ProxiedCluster, start_all
 from disk_faults import FaultyDisk
-from harness import free_port, pause, resume_process, until
-from mirror_fixtures import (  # noqa: F401
-    SETTINGS,
-    Mirror,
-    assert_same_records,
-    create_topic,
-    produce,
-    producer,
-    run,
-    send,
-    source,
-    values,
-)
-from mirror_scenarios import promotion_step, proxied_listener, texts, write_transaction
-from quorum_fixtures import Node, live
-from replication_fixtures import addresses, described, in_sync, make
-
-
-class ProxiedCluster:
-    """Three nodes, each with a second listener behind a proxy."""
-
-    def __init__(self, directory, cluster_id):
-        directory.mkdir()
-        controllers = {number: free_port() for number in (1, 2, 3)}
-        voters = ",".join(f"{number}@127.0.0.1:{port}" for number, port in controllers.items())
-        self.nodes, self.proxies = [], []
-        for number, controller in controllers.items():
-            port = free_port()
-            proxy, settings = proxied_listener(port)
-            settings["listeners"] += f",CONTROLLER://127.0.0.1:{controller}"
-            settings |= dict(setting.split("=") for setting in SETTINGS)
-            self.nodes.append(Node(number, directory, cluster_id, port, controller, controller_quorum_voters=voters, **settings))
-            self.proxies.append(proxy)
-        self.address = addresses(self.nodes)
-
-    def __enter__(self):
-        for node in self.nodes:
-            node.start()
-        return self
-
-    def __exit__(self, *_):
-        for node, proxy in zip(self.nodes, self.proxies):
-            node.kill()
-            proxy.close()
-
-    def wait_until_live(self):
-        until(lambda: all(len(live(node.address)) == 3 for node in self.nodes))
-        return self
-
-    def crash_leader(self, topic):
-        """Kills the leader of partition 0 once all replicas are in sync, and restarts it after another has taken over."""
-        in_sync(self.nodes, topic, 3)
-        leader = self.nodes[described(self.nodes, topic)[0].leader - 1]
-        leader.kill()
-        others = [node for node in self.nodes if node is not leader]
-        until(lambda: described(others, topic)[0].leader in [node.number for node in others])
-        leader.start()
+from harness import pause, resume_process, until
+from kafka_helpers import create_topic, produce, producer, run, send, texts, values, write_transaction
+from mirror_fixtures import SETTINGS, Mirror, assert_same_records, promotion_step, source  # noqa: F401
+from replication_fixtures import described, in_sync, make
 
 
 @pytest.fixture
 def three_sources(tmp_path):
-    with ProxiedCluster(tmp_path / "source", "5L6g3nShT-eMCtK--X86sw") as cluster:
-        yield cluster.wait_until_live()
+    with ProxiedCluster(tmp_path / "source", "5L6g3nShT-eMCtK--X86sw", SETTINGS) as cluster:
+        start_all(cluster.nodes)
+        yield cluster
 
 
 @pytest.fixture
 def three_targets(tmp_path):
-    with ProxiedCluster(tmp_path / "target", "q1Sh-9_ISia_zwGINzRvyQ") as cluster:
-        yield cluster.wait_until_live()
+    with ProxiedCluster(tmp_path / "target", "q1Sh-9_ISia_zwGINzRvyQ", SETTINGS) as cluster:
+        start_all(cluster.nodes)
+        yield cluster
+
+
+def crash_leader(cluster, topic):
+    """Kills the leader of partition 0 once all replicas are in sync, and restarts it after another has taken over."""
+    in_sync(cluster.nodes, topic, 3)
+    leader = cluster.node(described(cluster.nodes, topic)[0].leader)
+    leader.kill()
+    others = cluster.others(leader)
+    until(lambda: described(others, topic)[0].leader in [node.number for node in others])
+    leader.start()
 
 
 @contextlib.contextmanager
@@ -136,7 +96,7 @@ def test_the_balancer_moves_mirrored_partitions_while_they_are_copied(source, th
 
 
 def test_a_promotion_syncs_the_records_and_the_abort_markers_on_every_replica(source, tmp_path):
-    target, disks = ProxiedCluster(tmp_path / "target", "q1Sh-9_ISia_zwGINzRvyQ"), []
+    target, disks = ProxiedCluster(tmp_path / "target", "q1Sh-9_ISia_zwGINzRvyQ", SETTINGS), []
     for node in target.nodes:
         node.directory.mkdir(parents=True, exist_ok=True)
         (library := tmp_path / f"faults-{node.number}").mkdir()
@@ -144,8 +104,9 @@ def test_a_promotion_syncs_the_records_and_the_abort_markers_on_every_replica(so
         disk.only("/t-0/00000000000000000000.log")
         node.environment = disk.environment
     with target:
+        start_all(target.nodes)
         produce(source, create_topic(source, "t"), ["first"])
-        mirror = Mirror(target.wait_until_live()).create(source, "t", "--replicas", 3).wait_until_caught_up("t")
+        mirror = Mirror(target).create(source, "t", "--replicas", 3).wait_until_caught_up("t")
         client = write_transaction(source, "t", ["not committed"], "open")
         mirror.wait_until_caught_up()
         in_sync(target.nodes, "t", 3)
@@ -196,7 +157,7 @@ def test_leaders_of_both_sides_crash_while_copying_and_at_every_step_of_a_promot
         for cluster in source, target, source, target:
             count = len(acknowledged)
             until(lambda: len(acknowledged) > count + 5)
-            cluster.crash_leader("t")
+            crash_leader(cluster, "t")
     write_transaction(source, "t", ["not committed"], "open" if options else "abort")
     mirror.wait_until_caught_up()
     assert assert_same_records(source, target, "t") == len(acknowledged) + 1
@@ -206,8 +167,8 @@ def test_leaders_of_both_sides_crash_while_copying_and_at_every_step_of_a_promot
     def crash_leaders(request):
         if (step := promotion_step(request)) and step not in steps:
             steps.append(step)
-            source.crash_leader("t")
-            target.crash_leader("t")
+            crash_leader(source, "t")
+            crash_leader(target, "t")
         return True
 
     for proxy in target.proxies:
@@ -218,5 +179,5 @@ def test_leaders_of_both_sides_crash_while_copying_and_at_every_step_of_a_promot
     assert any(result.returncode == 0 for result in results), mirror.status()
     assert steps == ["promoting", "finishing", *(["aborting"] if options else []), "promoted"]
     produce(target, "t", ["local"])
-    target.crash_leader("t")
+    crash_leader(target, "t")
     until(lambda: values(target, "t", "read_committed") == texts(acknowledged, ["local"]), 60)

@@ -8,20 +8,8 @@ import pytest
 from access_fixtures import auth_broker  # noqa: F401
 from confluent_kafka import Consumer
 from harness import BINARY, until
-from mirror_fixtures import (  # noqa: F401
-    SETTINGS,
-    Mirror,
-    begin_transaction,
-    create_topic,
-    produce,
-    run,
-    send,
-    shared_source,
-    shared_target,
-    topic_names,
-    topic_settings,
-    values,
-)
+from kafka_helpers import begin_transaction, create_topic, produce, run, send, topic_names, topic_settings, values
+from mirror_fixtures import SETTINGS, Mirror, shared_source, shared_target  # noqa: F401
 
 
 @pytest.fixture

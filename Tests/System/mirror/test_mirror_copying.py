@@ -7,37 +7,12 @@ import recorded
 from clients import CODECS
 from confluent_kafka import Producer
 from harness import until
+from kafka_helpers import (
+    QUICK_CLEANER, batches, create_compacted_topic, create_topic, day_ago, delete_records, offset_range, produce, producer, records,
+    run, send, texts, topic_names, topic_settings, values, wait_for_offsets, write_keys, write_transaction)
 from kafka_log_dirs_fixtures import SETTINGS as RECORDED_SETTINGS
-from mirror_fixtures import (  # noqa: F401
-    SETTINGS,
-    Mirror,
-    assert_same_records,
-    create_topic,
-    offset_range,
-    produce,
-    producer,
-    records,
-    run,
-    send,
-    source,
-    target,
-    topic_names,
-    topic_settings,
-    values,
-)
-from mirror_scenarios import (  # noqa: F401
-    FETCH,
-    QUICK_CLEANER,
-    batches,
-    create_compacted_topic,
-    day_ago,
-    delete_records,
-    proxied,
-    texts,
-    wait_for_offsets,
-    write_keys,
-    write_transaction,
-)
+from mirror_fixtures import SETTINGS, Mirror, assert_same_records, proxied, source, target  # noqa: F401
+from proxies import FETCH
 
 
 def problem_of(status, subject):

@@ -2,19 +2,19 @@
 import types
 
 import pytest
-from chaos_cluster import Link
+from clusters import SHORT_SESSION, cluster, live, make_node  # noqa: F401
 from confluent_kafka.admin import NewTopic
 from harness import free_port, until
-from mirror_fixtures import Mirror, admin, produce, target, values  # noqa: F401
-from mirror_scenarios import texts
-from quorum_fixtures import SHORT_SESSION, cluster, live, make_node  # noqa: F401
+from kafka_helpers import admin, produce, texts, values
+from mirror_fixtures import Mirror, target  # noqa: F401
+from proxies import Proxy
 from replication_fixtures import described, in_sync
 
 
 @pytest.fixture
 def source(make_node):
     port = free_port()
-    link = Link(port)
+    link = Proxy(port)
     successor = make_node(port, controller_quorum_voters=f"1@127.0.0.1:{port}", **SHORT_SESSION)
     successor.settings["advertised.listeners"] = f"PLAINTEXT://{successor.address},CONTROLLER://127.0.0.1:{link.port}"
     deposed = make_node(controller_quorum_voters=f"1@127.0.0.1:{link.port}", **SHORT_SESSION)
@@ -22,7 +22,7 @@ def source(make_node):
         node.start()
     until(lambda: len(live(successor.address)) == 2)
     yield types.SimpleNamespace(successor=successor, deposed=deposed, link=link)
-    link.listener.close()
+    link.close()
 
 
 def depose_leader(source, target, **settings):

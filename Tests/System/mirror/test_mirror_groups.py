@@ -2,35 +2,20 @@
 import contextlib
 import json
 import os
-import subprocess
 import types
 
 import pytest
 import share_groups
 from access_fixtures import AuthBroker, confluent_settings
+from clusters import cluster, live, make_node  # noqa: F401
 from command_line import read_metrics
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from disk_faults import FaultyDisk
-from harness import SUPPORT, free_port, until
-from mirror_fixtures import (  # noqa: F401
-    SETTINGS,
-    Mirror,
-    admin,
-    begin_transaction,
-    create_topic,
-    produce,
-    run,
-    send,
-    source,
-    target,
-    topic_names,
-    values,
-)
-from mirror_scenarios import batches
+from harness import free_port, preload_library, until
+from kafka_helpers import admin, batches, begin_transaction, create_topic, produce, run, send, topic_names, values
+from mirror_fixtures import SETTINGS, Mirror, overtake, source, target  # noqa: F401
 from queue_clients import KafkaClient, receive_until
-from quorum_fixtures import cluster, live, make_node  # noqa: F401
-from stopped_mirror import overtake
 
 
 def consumer(broker, group, **settings):
@@ -284,18 +269,17 @@ def test_offsets_wait_for_output_that_is_not_being_copied(source, target, state)
     assert values(target, "out")[-1] == "result"
 
 
-def test_copied_offsets_do_not_expire_while_newer_ones_wait_for_output(source, make_broker, tmp_path):
+def test_copied_offsets_do_not_expire_while_newer_ones_wait_for_output(source, make_broker):
     def restart_on_day(day):
         target.stop()
         target.environment["CLOCK_SHIFT"] = str((day - 8) * 24 * 3600)
         target.start()
         wait_for_group(mirror, "g", "waiting-for-records")
 
-    library = tmp_path / "shifted_clock.so"
-    subprocess.run(["gcc", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library, SUPPORT / "shifted_clock.c"], check=True)
+    library = preload_library("shifted_clock")
     target = make_broker(
         *SETTINGS, "offsets.retention.check.interval.ms=50",
-        environment={"LD_PRELOAD": str(library), "CLOCK_SHIFT": str(-8 * 24 * 3600)})
+        environment={"LD_PRELOAD": library, "CLOCK_SHIFT": str(-8 * 24 * 3600)})
     filled(source, "in", "out")
     commit(source, "g", "in", 2)
     mirror = Mirror(target).create(source, "in|out", "--groups", "g").wait_until_caught_up("in", "out")

@@ -7,8 +7,8 @@ import pytest
 import yaml
 from admin_listener import SETTING, admin_port, send_request
 from harness import ROOT, until
-from mirror_fixtures import SETTINGS, Mirror, begin_transaction, create_topic, module_broker, offset_range, produce, run, send
-from stopped_mirror import overtake
+from kafka_helpers import begin_transaction, create_topic, offset_range, produce, run, send
+from mirror_fixtures import SETTINGS, Mirror, module_broker, overtake
 
 
 @pytest.fixture

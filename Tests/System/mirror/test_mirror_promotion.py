@@ -7,22 +7,9 @@ import threading
 
 import pytest
 from harness import BINARY, until
-from mirror_fixtures import (  # noqa: F401
-    SETTINGS,
-    Mirror,
-    assert_same_records,
-    create_topic,
-    offset_range,
-    produce,
-    producer,
-    run,
-    send,
-    source,
-    target,
-    topic_settings,
-    values,
-)
-from mirror_scenarios import batches, promotion_step, proxied, write_transaction  # noqa: F401
+from kafka_helpers import (
+    batches, create_topic, offset_range, produce, producer, run, send, topic_settings, values, write_transaction)
+from mirror_fixtures import SETTINGS, Mirror, assert_same_records, promotion_step, proxied, source, target  # noqa: F401
 
 CLUSTER_ID = "cluster.id=5L6g3nShT-eMCtK--X86sw"
 

@@ -4,23 +4,8 @@ import share_groups
 from confluent_kafka import AcknowledgeType, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic
 from harness import until
-from mirror_fixtures import (  # noqa: F401
-    SETTINGS,
-    Mirror,
-    admin,
-    assert_same_records,
-    begin_transaction,
-    create_topic,
-    offset_range,
-    produce,
-    producer,
-    run,
-    send,
-    source,
-    target,
-    topic_settings,
-    values,
-)
+from kafka_helpers import admin, begin_transaction, create_topic, offset_range, produce, producer, run, send, topic_settings, values
+from mirror_fixtures import SETTINGS, Mirror, assert_same_records, source, target  # noqa: F401
 
 
 @pytest.fixture

@@ -2,18 +2,11 @@
 import threading
 
 from harness import until
-from mirror_fixtures import SETTINGS, Mirror, create_topic, produce, run, source, target, values  # noqa: F401
-from mirror_scenarios import (  # noqa: F401
-    FETCH,
-    QUICK_CLEANER,
-    create_compacted_topic,
-    day_ago,
-    delete_records,
-    proxied,
-    texts,
-    wait_for_offsets,
-    write_keys,
-)
+from kafka_helpers import (
+    QUICK_CLEANER, create_compacted_topic, create_topic, day_ago, delete_records, produce, run, texts, values, wait_for_offsets,
+    write_keys)
+from mirror_fixtures import SETTINGS, Mirror, proxied, source, target  # noqa: F401
+from proxies import FETCH
 
 
 def test_a_topic_that_is_reset_during_a_fetch_is_copied_again(proxied, make_broker):

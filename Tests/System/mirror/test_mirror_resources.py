@@ -2,19 +2,10 @@
 from bucket_fixtures import key, make_tiered, store, wait_until_offloaded  # noqa: F401
 from disk_faults import FaultyDisk
 from harness import until
-from mirror_fixtures import (  # noqa: F401
-    SETTINGS,
-    Mirror,
-    assert_same_records,
-    create_topic,
-    offset_range,
-    produce,
-    producer,
-    send,
-    source,
-    values,
-)
-from mirror_scenarios import QUICK_CLEANER, delete_records, wait_for_offsets, write_keys, write_transaction
+from kafka_helpers import (
+    QUICK_CLEANER, create_topic, delete_records, offset_range, produce, producer, send, values, wait_for_offsets, write_keys,
+    write_transaction)
+from mirror_fixtures import SETTINGS, Mirror, assert_same_records, source  # noqa: F401
 
 
 def test_a_tiered_copy_continues_after_its_local_segments_are_deleted(source, make_tiered, store):

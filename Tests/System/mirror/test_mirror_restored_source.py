@@ -2,7 +2,8 @@
 import pytest
 from bucket_fixtures import create, key, make_tiered, offset, restart, store, value  # noqa: F401
 from harness import until
-from mirror_fixtures import Mirror, assert_same_records, producer, run, send, target, values  # noqa: F401
+from kafka_helpers import producer, run, send, values
+from mirror_fixtures import Mirror, assert_same_records, target  # noqa: F401
 
 # ruff: noqa: F811
 

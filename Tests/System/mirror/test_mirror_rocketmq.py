@@ -3,8 +3,9 @@ import subprocess
 
 import pytest
 from disk_faults import FaultyDisk
-from harness import BINARY, SUPPORT, until
-from mirror_fixtures import SETTINGS, Mirror, run, values
+from harness import BINARY, preload_library, until
+from kafka_helpers import run, values
+from mirror_fixtures import SETTINGS, Mirror
 from remoting_client import COMMIT, consumer
 from rocketmq_fixtures import make_rocketmq  # noqa: F401
 
@@ -44,12 +45,11 @@ def test_a_group_with_rocketmq_consumers_here_is_left_alone(source, target):
     assert member.committed("billing", "orders") == 2
 
 
-def test_the_copied_offsets_of_rocketmq_consumers_do_not_expire(source, make_rocketmq, tmp_path):
-    library = tmp_path / "shifted_clock.so"
-    subprocess.run(["gcc", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library, SUPPORT / "shifted_clock.c"], check=True)
+def test_the_copied_offsets_of_rocketmq_consumers_do_not_expire(source, make_rocketmq):
+    library = preload_library("shifted_clock")
     target = make_rocketmq(
         *SETTINGS, "offsets.retention.check.interval.ms=50",
-        environment={"LD_PRELOAD": str(library), "CLOCK_SHIFT": str(-30 * 24 * 3600)})
+        environment={"LD_PRELOAD": library, "CLOCK_SHIFT": str(-30 * 24 * 3600)})
     client = source.connect().heartbeat(consumer("billing"))
     client.send_batch(client.create_topic("orders"), [b"body"] * 10)
     client.commit("billing", "orders", 2)

@@ -5,19 +5,9 @@ import access_fixtures
 import pytest
 from access_fixtures import ACCESS, auth_broker  # noqa: F401
 from harness import Broker, free_port, until
-from mirror_fixtures import (  # noqa: F401
-    SETTINGS,
-    Mirror,
-    assert_same_records,
-    create_topic,
-    produce,
-    run,
-    source,
-    topic_settings,
-)
-from mirror_scenarios import write_transaction
-from tls_fixtures import PASSWORD as KEYSTORE_PASSWORD
-from tls_fixtures import certificates  # noqa: F401
+from kafka_helpers import create_topic, produce, run, topic_settings, write_transaction
+from mirror_fixtures import SETTINGS, Mirror, assert_same_records, source  # noqa: F401
+from tls_fixtures import PASSWORD as KEYSTORE_PASSWORD, certificates  # noqa: F401
 
 PASSWORDS = ["first-Pa55word", "second-Pa55word"]
 

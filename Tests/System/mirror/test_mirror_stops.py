@@ -8,34 +8,11 @@ import pytest
 from disk_faults import FaultyDisk
 from harness import until
 from kafka.record.default_records import DefaultRecordBatchBuilder
-from mirror_fixtures import (  # noqa: F401
-    SETTINGS,
-    Mirror,
-    assert_same_records,
-    create_topic,
-    offset_range,
-    produce,
-    producer,
-    records,
-    run,
-    send,
-    source,
-    target,
-    values,
-)
-from mirror_scenarios import (  # noqa: F401
-    FETCH,
-    QUICK_CLEANER,
-    batches,
-    create_compacted_topic,
-    day_ago,
-    delete_records,
-    proxied,
-    texts,
-    wait_for_offsets,
-    write_keys,
-    write_transaction,
-)
+from kafka_helpers import (
+    QUICK_CLEANER, batches, create_compacted_topic, create_topic, day_ago, delete_records, offset_range, produce, producer, records,
+    run, send, texts, values, wait_for_offsets, write_keys, write_transaction)
+from mirror_fixtures import SETTINGS, Mirror, assert_same_records, proxied, source, target  # noqa: F401
+from proxies import FETCH
 from raw_client import RawClient
 
 DESCRIBE_CONFIGS = 32

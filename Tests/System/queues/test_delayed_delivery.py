@@ -10,15 +10,15 @@ import time
 import pika
 import pytest
 from admin_listener import SETTING, admin_port, send_request
-from amqp_cluster_fixtures import AmqpCluster
 from amqp_fixtures import amqp, channel, connect, declare, drain, make_amqp  # noqa: F401
+from clusters import AmqpCluster
 from command_line import martlet
 from confluent_kafka import KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 from console_fixtures import post
 from console_pages_fixtures import page
 from harness import until
-from mirror_fixtures import offset_range
+from kafka_helpers import offset_range
 from pika.exceptions import ChannelClosedByBroker
 from queues_fixtures import counts, kcat, lines, take, waiting
 from share_groups import SETTINGS, share_consumer
@@ -257,7 +257,6 @@ def test_a_delayed_record_elsewhere_does_not_make_a_new_leader_read_its_backlog(
 def test_leader_failures_cause_no_early_duplicate_or_lost_delayed_records(tmp_path):
     cluster = AmqpCluster(tmp_path, has_links=False)
     cluster.start()
-    cluster.address = cluster.servers
     try:
         create(cluster, "timed", "-r", "3", "--partitions", "3")
         create(cluster, "once", "-r", "3", "-c", "martlet.dedup.window.ms=3600000")

@@ -3,8 +3,8 @@ import collections
 import json
 
 import pytest
-from amqp_cluster_fixtures import AmqpCluster, stop
 from amqp_fixtures import amqp, channel, consume, drain, make_amqp, publish, pump  # noqa: F401
+from clusters import AmqpCluster, stop
 from command_line import martlet
 from confluent_kafka import Producer
 from harness import until

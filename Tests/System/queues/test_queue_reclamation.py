@@ -4,8 +4,8 @@ import subprocess
 
 import kafka
 import pytest
-from amqp_cluster_fixtures import AmqpCluster
 from amqp_fixtures import connect, drain, make_amqp  # noqa: F401
+from clusters import AmqpCluster
 from command_line import martlet
 from confluent_kafka import Producer
 from harness import BINARY, until

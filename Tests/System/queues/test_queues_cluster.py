@@ -1,10 +1,10 @@
 """Queues on three nodes keep their guarantees when their leaders fail."""
 import subprocess
 
-from chaos_cluster import LoopbackCluster
+from clusters import LoopbackCluster
 from command_line import martlet
 from harness import until
-from queues_fixtures import WorkerProcess, counts, kcat, dead_letters, lines, take
+from queues_fixtures import WorkerProcess, counts, dead_letters, kcat, lines, take
 from share_groups import SETTINGS, share_consumer
 
 
@@ -13,7 +13,6 @@ def test_expiry_limits_and_single_active_consumer_survive_leader_failover(tmp_pa
     for node in cluster.nodes:
         node.settings |= dict(setting.split("=") for setting in [*SETTINGS, "share.coordinator.state.topic.num.partitions=3"])
     cluster.start()
-    cluster.address = cluster.servers
 
     def replace_leader(name):
         cluster.settle()

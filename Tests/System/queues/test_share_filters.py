@@ -3,7 +3,7 @@ import json
 import time
 
 import pytest
-from chaos_cluster import LoopbackCluster
+from clusters import LoopbackCluster
 from command_line import martlet, read_metrics
 from confluent_kafka import AcknowledgeType, Producer
 from harness import until
@@ -172,7 +172,6 @@ def test_filters_that_are_invalid_or_would_delete_messages_are_refused(broker):
 @pytest.mark.release
 def test_exactly_the_matching_records_of_a_million_arrive_while_leaders_are_killed(tmp_path):
     cluster = LoopbackCluster(tmp_path, has_links=False)
-    cluster.address = cluster.servers
     for node in cluster.nodes:
         node.settings |= dict(setting.split("=") for setting in [*SETTINGS, "share.coordinator.state.topic.num.partitions=1"])
     try:

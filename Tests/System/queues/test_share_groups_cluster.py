@@ -4,7 +4,7 @@ import sys
 import threading
 
 import pytest
-from chaos_cluster import LoopbackCluster
+from clusters import LoopbackCluster
 from command_line import martlet
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic

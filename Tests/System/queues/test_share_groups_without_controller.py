@@ -1,11 +1,11 @@
 """A broker that cannot reach the controller confirms its partition leadership by writing share state."""
 import pytest
 from admin_listener import admin_port, send_request
+from clusters import cluster, live, make_node  # noqa: F401
 from command_line import martlet
 from confluent_kafka import Consumer, Producer, TopicPartition
 from harness import free_port, until
 from queues_fixtures import take
-from quorum_fixtures import cluster, live, make_node  # noqa: F401
 from share_groups import SETTINGS, share_consumer
 
 # ruff: noqa: F811

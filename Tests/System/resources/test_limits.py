@@ -6,12 +6,12 @@ import socket
 import time
 import types
 
+from clusters import cluster, live, make_node, nodes  # noqa: F401
 from command_line import martlet
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
 from harness import BINARY, Broker, free_port, until
 from kafka.admin import ConfigResource, ConfigResourceType, KafkaAdminClient
-from quorum_fixtures import cluster, live, make_node, nodes  # noqa: F401
 
 API_VERSIONS = bytes.fromhex("0000000e00120000000000010004") + b"test"
 

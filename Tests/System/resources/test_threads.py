@@ -14,8 +14,7 @@ from clients import ConfluentClient, KcatClient, expect
 from command_line import read_metrics
 from harness import until
 from jms_fixtures import make_jms  # noqa: F401
-from mirror_fixtures import SETTINGS as MIRROR_SETTINGS
-from mirror_fixtures import Mirror, assert_same_records
+from mirror_fixtures import SETTINGS as MIRROR_SETTINGS, Mirror, assert_same_records
 from openwire_client import logged_in
 
 pytestmark = pytest.mark.skipif("MARTLET_TSAN" not in os.environ, reason="the program is built without ThreadSanitizer")

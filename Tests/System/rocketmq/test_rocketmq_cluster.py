@@ -4,7 +4,7 @@ import contextlib
 import itertools
 
 import pytest
-from chaos_cluster import LoopbackCluster
+from clusters import LoopbackCluster
 from command_line import martlet
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 from failover import coordinator
@@ -34,9 +34,6 @@ class RocketMqCluster(LoopbackCluster):
         for listener in self.listeners.values():
             listener.close_clients()
 
-    def others(self, node):
-        return [other for other in self.nodes if other is not node]
-
     def admin(self):
         return AdminClient({"bootstrap.servers": self.servers, "log_level": 0})
 
@@ -46,10 +43,7 @@ class RocketMqCluster(LoopbackCluster):
             return client.request(Code.CLUSTER).json["brokerAddrTable"]["martlet"]["brokerAddrs"]
 
     def recover(self):
-        for node in self.nodes:
-            if not node.running():
-                node.start()
-        self.settle()
+        self.restart_stopped_nodes()
         for node in self.nodes:
             until(lambda: len(self.addresses(node)) == 3, description="a node is missing from the routes")
 

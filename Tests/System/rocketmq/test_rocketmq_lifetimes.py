@@ -1,22 +1,20 @@
 """The RocketMQ listener's fixed timeouts and its largest limits. Those that take minutes run only in `make check`."""
-import subprocess
 import time
 
 import pytest
 from command_line import martlet
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import NewTopic
-from harness import SUPPORT, pause, resume_process, until
+from harness import pause, preload_library, resume_process, until
 from remoting_client import ROLLBACK, Closed, Code, Status, consumer, refused, send_fields
 from rocketmq_fixtures import make_rocketmq  # noqa: F401
 
 
-def test_after_a_month_offsets_remain_and_a_half_message_without_a_producer_is_abandoned(make_rocketmq, tmp_path):
-    library = tmp_path / "shifted_clock.so"
-    subprocess.run(["gcc", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library, SUPPORT / "shifted_clock.c"], check=True)
+def test_after_a_month_offsets_remain_and_a_half_message_without_a_producer_is_abandoned(make_rocketmq):
+    library = preload_library("shifted_clock")
     broker = make_rocketmq(
         "offsets.retention.check.interval.ms=50", "martlet.rocketmq.transaction.max.checks=2",
-        environment={"LD_PRELOAD": str(library), "CLOCK_SHIFT": str(-30 * 24 * 3600)})
+        environment={"LD_PRELOAD": library, "CLOCK_SHIFT": str(-30 * 24 * 3600)})
     client = broker.connect()
     client.prepare("orders", "gone", b"orphan")
     client.commit("rocketmq", "orders", 5)

@@ -8,12 +8,11 @@ import subprocess
 
 import pytest
 from admin_listener import SETTING, admin_port, send_request
+from clusters import cluster, make_node  # noqa: F401
 from command_line import martlet, run_martlet
 from confluent_kafka import Producer
-from console_fixtures import port as console_port
-from console_fixtures import post
+from console_fixtures import port as console_port, post
 from harness import BINARY, free_port, until
-from quorum_fixtures import cluster, make_node  # noqa: F401
 from tls_fixtures import PASSWORD, certificates, make_tls_broker, openssl, sign  # noqa: F401
 
 OFTEN = "martlet.ssl.reload.interval.ms=50"

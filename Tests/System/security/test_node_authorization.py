@@ -1,9 +1,9 @@
 """The permissions that nodes need, and diagnostics for a node that lacks them."""
 from access_fixtures import PLAIN, confluent_settings, run
+from clusters import cluster, make_node, voter_list  # noqa: F401
 from command_line import run_martlet
 from confluent_kafka import Producer
 from harness import free_port, until
-from quorum_fixtures import cluster, make_node  # noqa: F401
 
 AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
@@ -28,7 +28,7 @@ def test_unauthorized_node_logs_the_missing_permission(make_node):  # noqa: F811
 
 def test_unauthorized_quorum_voters_log_the_missing_permission(make_node):  # noqa: F811
     controllers = [free_port() for _ in range(3)]
-    voters = ",".join(f"{number}@127.0.0.1:{port}" for number, port in enumerate(controllers, 1))
+    voters = voter_list(controllers)
     nodes = [make_node(port, controller_quorum_voters=voters, authorizer_class_name=AUTHORIZER) for port in controllers]
     for node in nodes:
         node.start()

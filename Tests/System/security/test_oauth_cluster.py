@@ -4,6 +4,7 @@ import subprocess
 import threading
 
 import pytest
+from clusters import Cluster, FileNode
 from command_line import random_uuid, run_martlet
 from confluent_kafka import Producer
 from harness import BINARY, free_port, until
@@ -14,23 +15,19 @@ from tls_fixtures import certificates  # noqa: F401
 PASSWORD = "first-secret"
 
 
-class OAuthCluster:
+class OAuthCluster(Cluster):
     def __init__(self, directory, certificates, issuer, controllers):  # noqa: F811
         self.controllers = controllers
         self.directory, self.issuer, self.trust = directory, issuer, str(certificates / "ca.pem")
         self.ports = {node: free_port() for node in (1, 2, 3)}
-        self.address = ",".join(f"127.0.0.1:{port}" for port in self.ports.values())
+        super().__init__([FileNode(number, directory, port) for number, port in self.ports.items()])
         self.admin = Login("SCRAM-SHA-512", "admin", PASSWORD, trust=self.trust)
-        self.processes = []
         cluster = random_uuid(check=False)
-        for node in self.ports:
-            file = directory / f"{node}.properties"
-            file.write_text(self.settings(node, certificates))
-            run_martlet("storage", "format", "-t", cluster, "-c", file, "--feature", "kraft.version=0",
+        for node in self.nodes:
+            node.file.write_text(self.settings(node.number, certificates))
+            run_martlet("storage", "format", "-t", cluster, "-c", node.file, "--feature", "kraft.version=0",
                         "--add-scram", f"SCRAM-SHA-512=[name=admin,password={PASSWORD}]", text=False, timeout=None)
-            self.processes.append(
-                subprocess.Popen([str(BINARY), "broker", str(file)], stderr=open(directory / f"{node}.log", "wb"))
-            )
+            node.start()
 
     def settings(self, node, certificates):  # noqa: F811
         voters = ",".join(f"{voter}@127.0.0.1:{port + 1}" for voter, port in self.ports.items())
@@ -76,7 +73,7 @@ martlet.admin.listener=
         self.run("cluster", "health", "--wait", "1m")
 
     def logs(self):
-        return "".join((self.directory / f"{node}.log").read_text() for node in self.ports)
+        return "".join(node.log.read_text() for node in self.nodes)
 
     def metric(self, name, *labels):
         lines = [line for line in self.run("cluster", "metrics").splitlines() if f" {name}" in line]
@@ -89,9 +86,7 @@ def cluster(request, tmp_path, certificates):  # noqa: F811
     issuer.lifetime = 20
     cluster = OAuthCluster(tmp_path, certificates, issuer, getattr(request, "param", "SASL_SSL"))
     yield cluster
-    for process in cluster.processes:
-        process.kill()
-        process.wait()
+    cluster.end()
     issuer.close()
 
 

@@ -1,11 +1,11 @@
 """Follows Docs/operations/security.md to add TLS, and then authentication and ACLs, to a plaintext cluster under client load."""
 import os
 import re
-import signal
 import subprocess
 import threading
 
 import pytest
+from clusters import Cluster, FileNode, stop
 from command_line import random_uuid
 from confluent_kafka import Consumer, KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -28,14 +28,13 @@ def steps():
     return found
 
 
-class DocumentedCluster:
+class DocumentedCluster(Cluster):
     """Three nodes with separate loopback addresses, which replace the documented host names."""
 
     def __init__(self, directory, certificates):  # noqa: F811
         self.directory, self.certificates = directory, certificates
         self.ports = {f"909{last}": str(free_port()) for last in range(2, 7)}
-        self.settings = {node: {} for node in NODES}
-        self.processes = {}
+        super().__init__([FileNode(number, directory, self.ports["9092"]) for number in NODES])
         for node in NODES:
             sign(directory, certificates, f"node{node}", f"/CN=kafka-{node}", names=f"IP:127.0.0.{node}")
         self.id = random_uuid(check=False)
@@ -45,30 +44,19 @@ class DocumentedCluster:
         text = re.sub(r"kafka-(\d):(909\d)", lambda found: f"127.0.0.{found[1]}:{self.ports[found[2]]}", text)
         return text.replace("/etc/martlet/ca.pem", str(self.certificates / "ca.pem"))
 
-    def configure(self, node, step):
+    def start_with(self, node, step):
+        """Starts a node with the settings of a step, in addition to those of the earlier steps."""
         for key, value in step.items():
             if "kafka-2" not in value:
-                value = value.replace("kafka-1", f"kafka-{node}")
-            value = value.replace("/etc/martlet/node.pem", str(self.directory / f"node{node}.pem"))
-            self.settings[node][key] = self.substitute(value)
-
-    def start(self, node):
+                value = value.replace("kafka-1", f"kafka-{node.number}")
+            value = value.replace("/etc/martlet/node.pem", str(self.directory / f"node{node.number}.pem"))
+            node.settings[key] = self.substitute(value)
         base = {
-            "process.roles": "broker,controller", "node.id": node, "cluster.id": self.id,
-            "log.dirs": self.directory / f"data{node}",
+            "process.roles": "broker,controller", "node.id": node.number, "cluster.id": self.id, "log.dirs": node.directory,
             "default.replication.factor": 3, "min.insync.replicas": 2, "offsets.topic.replication.factor": 3,
             "martlet.admin.listener": ""}
-        file = self.directory / f"{node}.properties"
-        file.write_text("".join(f"{key}={value}\n" for key, value in (base | self.settings[node]).items()))
-        with open(self.directory / f"{node}.log", "ab") as log:
-            self.processes[node] = subprocess.Popen([str(BINARY), "broker", str(file)], stderr=log, stdin=subprocess.DEVNULL)
-
-    def stop(self, node):
-        self.processes[node].send_signal(signal.SIGTERM)
-        assert self.processes[node].wait(timeout=60) == 0, self.log(node)
-
-    def log(self, node):
-        return (self.directory / f"{node}.log").read_text()
+        node.file.write_text("".join(f"{key}={value}\n" for key, value in (base | node.settings).items()))
+        node.start()
 
     def addresses(self, port):
         return ",".join(f"127.0.0.{node}:{self.ports[port]}" for node in NODES)
@@ -85,10 +73,9 @@ class DocumentedCluster:
     def apply_step(self, step):
         """Applies a step with a rolling restart, waiting for a healthy cluster after each node."""
         settings, commands = step
-        for node in NODES:
-            self.configure(node, settings)
-            self.stop(node)
-            self.start(node)
+        for node in self.nodes:
+            stop(node)
+            self.start_with(node, settings)
             self.run("martlet cluster health --wait 2m")
         self.run(commands)
 
@@ -157,9 +144,7 @@ class Load:
 def secured(tmp_path, certificates):  # noqa: F811
     cluster = DocumentedCluster(tmp_path, certificates)
     yield cluster
-    for process in cluster.processes.values():
-        process.kill()
-        process.wait()
+    cluster.end()
 
 
 def test_plaintext_cluster_migrates_to_tls_sasl_and_acls_under_load(secured):
@@ -167,9 +152,8 @@ def test_plaintext_cluster_migrates_to_tls_sasl_and_acls_under_load(secured):
     plain = {"bootstrap.servers": secured.addresses("9092")}
     tls = {"bootstrap.servers": secured.addresses("9094"), "security.protocol": "SSL",
            "ssl.ca.location": str(secured.certificates / "ca.pem")}
-    for node in NODES:
-        secured.configure(node, first[0])
-        secured.start(node)
+    for node in secured.nodes:
+        secured.start_with(node, first[0])
     secured.run(f"martlet profile add plain -b {secured.addresses('9092')}")
     secured.run("martlet cluster health --wait 1m; martlet topic create orders --partitions 3")
     load = Load(plain)

@@ -7,21 +7,20 @@ import subprocess
 
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
-from aiokafka.admin import AIOKafkaAdminClient
-from aiokafka.admin import NewTopic as AioTopic
+from aiokafka.admin import AIOKafkaAdminClient, NewTopic as AioTopic
+from clusters import Cluster, FileNode
 from command_line import random_uuid, run_martlet
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
-from harness import BINARY, free_port, until
+from harness import free_port, until
 from kafka import KafkaConsumer, KafkaProducer
-from kafka.admin import KafkaAdminClient
-from kafka.admin import NewTopic as KafkaTopic
+from kafka.admin import KafkaAdminClient, NewTopic as KafkaTopic
 from tls_fixtures import certificates  # noqa: F401
 
 VALUES = [b"%d" % number for number in range(300)]
 
 
-class TlsCluster:
+class TlsCluster(Cluster):
     """Nodes with one-way and mutual TLS listeners for clients, and separate inter-broker and controller listeners."""
 
     def __init__(self, directory, certificates, count):  # noqa: F811
@@ -29,43 +28,36 @@ class TlsCluster:
         self.addresses = {name: ",".join(f"localhost:{port}" for port in found) for name, found in ports.items()}
         cluster = random_uuid(check=False)
         self.count = count
-        self.processes = []
-        for number in range(count):
-            file = directory / f"{number + 1}.properties"
-            file.write_text(f"""\
+        super().__init__([FileNode(number, directory, port) for number, port in enumerate(ports["OPEN"], 1)])
+        for node in self.nodes:
+            node.file.write_text(f"""\
 process.roles=broker,controller
-node.id={number + 1}
+node.id={node.number}
 cluster.id={cluster}
-controller.quorum.voters={",".join(f"{node + 1}@localhost:{port}" for node, port in enumerate(ports["CONTROLLER"]))}
+controller.quorum.voters={",".join(f"{voter}@localhost:{port}" for voter, port in enumerate(ports["CONTROLLER"], 1))}
 controller.listener.names=CONTROLLER
 inter.broker.listener.name=NODES
-listeners={",".join(f"{name}://localhost:{found[number]}" for name, found in ports.items())}
+listeners={",".join(f"{name}://localhost:{found[node.number - 1]}" for name, found in ports.items())}
 listener.security.protocol.map={",".join(f"{name}:SSL" for name in ports)}
 ssl.keystore.location={certificates}/broker.pem
 ssl.truststore.location={certificates}/ca.pem
 ssl.client.auth=required
 listener.name.open.ssl.client.auth=none
-log.dirs={directory}/data{number + 1}
+log.dirs={node.directory}
 default.replication.factor={count}
 min.insync.replicas={min(count, 2)}
 offsets.topic.replication.factor={count}
 martlet.admin.listener=
 """)
-            self.processes.append(subprocess.Popen(
-                [str(BINARY), "broker", str(file)], stderr=open(directory / f"{number + 1}.log", "wb"), stdin=subprocess.DEVNULL))
+            node.start()
 
 
 @pytest.fixture(scope="module", params=[1, 3], ids=["lone", "three"])
 def secured_nodes(request, tmp_path_factory, certificates):  # noqa: F811
-    created = TlsCluster(tmp_path_factory.mktemp("nodes"), certificates, request.param)
-    try:
+    with TlsCluster(tmp_path_factory.mktemp("nodes"), certificates, request.param) as created:
         run_martlet("cluster", "health", "--wait", "1m", "-b", created.addresses["OPEN"], "-X", "security.protocol=SSL",
                     "-X", f"ssl.ca.location={certificates}/ca.pem", text=False)
         yield created
-    finally:
-        for process in created.processes:
-            process.kill()
-            process.wait()
 
 
 @pytest.fixture(params=["OPEN", "MUTUAL"])

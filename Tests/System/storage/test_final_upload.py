@@ -5,12 +5,12 @@ import pika
 import pytest
 from access_fixtures import ACCESS, PASSWORDS, PLAIN
 from bucket_fixtures import create, key, make_tiered, raw_offset, read, send, store  # noqa: F401
+from clusters import cluster, live, make_node  # noqa: F401
 from command_line import martlet
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewPartitions
 from disk_faults import FaultyDisk
 from harness import free_port, pause, resume_process, until
-from quorum_fixtures import cluster, live, make_node  # noqa: F401
 from raw_client import RawClient
 from replication_fixtures import described
 

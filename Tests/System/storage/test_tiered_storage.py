@@ -5,30 +5,14 @@ import time
 
 import pytest
 from bucket_fixtures import (  # noqa: F401
-    CLUSTER,
-    QUICK,
-    commit,
-    create,
-    key,
-    wait_until_offloaded,
-    make_tiered,
-    metric,
-    node,
-    numbers,
-    offset,
-    read,
-    reader,
-    restart,
-    send,
-    store,
-    value,
-)
+    CLUSTER, QUICK, commit, create, key, make_tiered, metric, node, numbers, offset, read, reader, restart, send, store, value,
+    wait_until_offloaded)
+from clusters import cluster, make_node  # noqa: F401
 from command_line import martlet, run_martlet
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from harness import free_port, until
 from queues_fixtures import take
-from quorum_fixtures import cluster, make_node  # noqa: F401
 from share_groups import share_consumer
 from stores import PROGRAMS, RealStore
 

@@ -8,27 +8,13 @@ import time
 
 import pytest
 from bucket_fixtures import (  # noqa: F401
-    QUICK,
-    create,
-    fill,
-    health,
-    key,
-    wait_until_offloaded,
-    make_tiered,
-    node,
-    offset,
-    read,
-    restart,
-    send,
-    store,
-    value,
-)
+    QUICK, create, fill, health, key, make_tiered, node, offset, read, restart, send, store, value, wait_until_offloaded)
+from clusters import cluster, make_node  # noqa: F401
 from command_line import martlet, run_martlet
 from confluent_kafka import Producer
 from disk_faults import FaultyDisk
 from harness import free_port, until
 from missing_records_fixtures import logs, lose_segment
-from quorum_fixtures import cluster, make_node  # noqa: F401
 from replication_fixtures import in_sync
 
 # ruff: noqa: F811

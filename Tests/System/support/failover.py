@@ -3,7 +3,7 @@ import json
 import threading
 import time
 
-from chaos_cluster import LoopbackCluster
+from clusters import LoopbackCluster
 from command_line import martlet
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic

@@ -2,10 +2,10 @@
 import time
 
 import pytest
+from clusters import live, topics
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from harness import until
-from quorum_fixtures import live, topics
 
 
 def addresses(nodes):

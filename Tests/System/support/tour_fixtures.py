@@ -3,9 +3,9 @@ import contextlib
 import os
 import subprocess
 
+from clusters import live
 from harness import BINARY, free_port, until
 from manual import code_blocks
-from quorum_fixtures import live
 
 
 @contextlib.contextmanager
