@@ -142,6 +142,18 @@ extension LocalReplicas {
         }
     }
 
+    /// Compares the leader epochs of the newly opened logs in `directory` with their batches. Runs on the thread pool.
+    func confirmEpochs(in directory: LogDirectory) {
+        for replica in replicas(in: directory) {
+            let isRebuilt = maintainLog(
+                "cannot check a log's leader epochs", id: replica.id, body: replica.log.confirmEpochs)
+            guard isRebuilt == true else { continue }
+            logger.warning(
+                "log", message: "rebuilt a leader epoch checkpoint that contradicted the batches",
+                fields: [("partition", "\(replica.id)")])
+        }
+    }
+
     /// Applies retention early to the logs in `directory` that still store records below their start offset. Does
     /// nothing if a retention check is running.
     func freeDeletedSpace(in directory: LogDirectory, appendingOn loop: any EventLoop) {
@@ -275,6 +287,7 @@ extension ReplicaService {
         // Run the first check early, in case the node restarts more often than the interval.
         let firstDelay = min(interval, .milliseconds(configuration[BrokerKeys.logInitialTaskDelayMs]))
         for directory in local.directories {
+            local.work(in: directory.health).maintenance.run { self.local.confirmEpochs(in: directory) }
             scheduleRetention(in: directory, after: firstDelay, every: interval)
             scheduleRecoveryCheckpoints(RecoveryCheckpointer(directory), of: directory)
         }
@@ -327,6 +340,7 @@ extension ReplicaService {
         _ = loop.schedule(at: loop.now + delay) {
             guard !self.node.isStopping else { return }
             self.local.work(in: directory.health).maintenance.run {
+                self.local.confirmEpochs(in: directory)
                 self.local.applyRetention(in: directory, appendingOn: loop)
                 loop.post { self.scheduleRetention(in: directory, after: interval, every: interval) }
             }

@@ -5,6 +5,9 @@
 //
 // Changes are made in memory. The file is written by the next sync that has other changes to persist, by retention, or
 // when the log is closed.
+//
+// The file has no checksum, but decides where followers truncate. `confirmEpochs` therefore compares it with the batches
+// once per process. That reads a few blocks per epoch, so startup leaves it to the log directory's maintenance queue.
 
 package import Basics
 import Environment
@@ -22,6 +25,60 @@ extension PartitionLog {
     /// Removes trailing epochs whose leaders wrote no records.
     package func removeEmptyEpochs() {
         readers.withLock { _ = $0.epochs.truncate(to: $0.published.end) }
+    }
+
+    /// Rebuilds the epochs from all batch headers if a batch at either end of an epoch contradicts them. Returns whether
+    /// it did. Blocks on disk I/O until the first call has succeeded.
+    @discardableResult
+    package func confirmEpochs() throws(StorageError) -> Bool {
+        guard !durability.withLock({ $0.areEpochsConfirmed }) else { return false }
+        return try withMaintenanceLock { () throws(StorageError) in
+            let isRebuilt = try hasEpochConflict() ? try rebuildEpochs() : false
+            durability.withLock { $0.areEpochsConfirmed = true }
+            return isRebuilt
+        }
+    }
+
+    private func hasEpochConflict() throws(StorageError) -> Bool {
+        let (view, epochs) = readers.withLock { ($0.published, $0.epochs) }
+        let start = view.localStartOffset
+        let boundaries = [start] + epochs.entries.map(\.start).filter { start < $0 && $0 < view.end } + [view.end]
+        var rebuilder = EpochRebuilder(epochs, start: start)
+        for boundary in boundaries {
+            try addHeaders(from: max(start, boundary + -1), through: boundary, in: view, to: &rebuilder)
+        }
+        return rebuilder.hasConflict
+    }
+
+    private func rebuildEpochs() throws(StorageError) -> Bool {
+        let (view, epochs) = readers.withLock { ($0.published, $0.epochs) }
+        var rebuilder = EpochRebuilder(epochs, start: view.localStartOffset)
+        guard try addHeaders(from: view.localStartOffset, through: view.end, in: view, to: &rebuilder) else {
+            return false
+        }
+        let isRebuilt = readers.withLock { readers in
+            guard let corrected = rebuilder.correcting(readers.epochs) else { return false }
+            readers.epochs = corrected
+            return true
+        }
+        if isRebuilt { try writeEpochs(fileSystem) }
+        return isRebuilt
+    }
+
+    /// Returns false if it stops at damaged bytes.
+    @discardableResult
+    private func addHeaders(
+        from first: Offset, through last: Offset, in view: ReadView, to rebuilder: inout EpochRebuilder
+    ) throws(StorageError) -> Bool {
+        for index in PartitionLog.segmentIndex(holding: first, in: view)..<view.segments.count {
+            var scanner = try view.segments[index].headers(from: first, size: view.size(of: index))
+            while let header = try scanner.next() {
+                rebuilder.add(header)
+                if header.lastOffset >= last { return true }
+            }
+            guard scanner.isAtEnd else { return false }
+        }
+        return true
     }
 
     /// Writes `leader-epoch-checkpoint` if it is out of date. Returns whether it did, which also syncs the partition

@@ -137,6 +137,8 @@ extension PartitionLog {
         var directorySyncedAt: Offset?
         /// The content of `leader-epoch-checkpoint`; nil if it is not known.
         var writtenEpochs: LeaderEpochs?
+        /// False while the epochs rest on `leader-epoch-checkpoint` alone.
+        var areEpochsConfirmed = true
         /// The log end offset for which the indexes of the active segment and a producer snapshot were written.
         var closedAt: Offset?
         /// Nil after a clean shutdown, and after the first sync.

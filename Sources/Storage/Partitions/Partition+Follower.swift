@@ -171,6 +171,7 @@ extension Partition {
     ) {
         let task = TruncationTask(epoch: epoch, checkpoint: checkpoint, completion: completion) {
             log throws(StorageError) in
+            try log.confirmEpochs()
             let end = target(log)
             // `truncate` cannot go below the first segment.
             if end < log.view.segments[0].base {

@@ -221,7 +221,9 @@ package struct MetadataLoader: Sendable {
         var loader = LogLoader(
             partition: MetadataStore.partition, directory: store.directory, fileSystem: directory.fileSystem,
             configuration: settings, isClean: directory.isClean, recoveryPoint: recoveryPoint)
-        return try loader.load(startOffset: start == nil ? snapshot : .zero)
+        let log = try loader.load(startOffset: start == nil ? snapshot : .zero)
+        try log.confirmEpochs()
+        return log
     }
 
     private mutating func replayLog(_ log: PartitionLog, from start: Offset) throws(StorageError) {

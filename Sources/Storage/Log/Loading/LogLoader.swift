@@ -61,6 +61,7 @@ package struct LogLoader {
     private var hasRemovedFiles = false
     /// An index was rebuilt below the recovery point. The next startup trusts it, so the directory must be synced.
     private var hasRebuiltIndexes = false
+    /// The epochs of the batches since the last ones that were skipped.
     private var scannedEpochs = LeaderEpochs()
     /// Sealed segments that were scanned but not yet synced. Their files stay open until they are synced.
     private var scannedSegments: [Segment] = []
@@ -193,7 +194,7 @@ package struct LogLoader {
         }
         if segments.isEmpty { segments.append(try createSegment(at: startOffset)) }
         let start = files.hasRemoteRecords ? startOffset : max(startOffset, segments[0].base)
-        let (epochs, areWritten) = try loadEpochs(start: start, end: tail.endOffset)
+        let (epochs, writtenEpochs) = try loadEpochs(start: start, end: tail.endOffset)
         let log = PartitionLog(
             partition: partition, directory: directory, fileSystem: fileSystem, configuration: configuration,
             segments: segments, tail: tail, startOffset: start,
@@ -207,13 +208,15 @@ package struct LogLoader {
         let isClosed =
             isClean && files.indexed.contains(log.view.active.base) && (end == .zero || files.snapshots.last == end)
         log.durability.withLock { durability in
-            durability.writtenEpochs = areWritten ? epochs : nil
+            durability.writtenEpochs = writtenEpochs
+            durability.areEpochsConfirmed = isConfirmedByScan(epochs, start: start, segments: segments)
             durability.closedAt = isClosed ? end : nil
         }
         try removeStraySnapshots(files.snapshots, segments: segments, end: tail.endOffset)
         if mustRewrite {
             try rewriteRemainder(of: log, snapshots: files.snapshots.filter { $0 >= firstScannedBase ?? .zero })
         }
+        if writtenEpochs == nil { try ignoringFullDisk { () throws(StorageError) in try log.confirmEpochs() } }
         // A removed file must not reappear next to newer records after a power failure.
         if hasRemovedFiles || hasRebuiltIndexes { try fileSystem.storage.syncDirectory(directory) }
         return log
@@ -359,6 +362,7 @@ package struct LogLoader {
                 sealedAt: found?.size ?? 0, base: base,
                 in: LocalSegmentStore(directory: directory, fileSystem: fileSystem),
                 handles: handles)
+            scannedEpochs = LeaderEpochs()
             return LoadedSegment(segment: segment, tail: LogTail(at: next))
         }
         if mustRewrite, !isDurable {
@@ -432,8 +436,6 @@ package struct LogLoader {
         tail.timeEntryCount = times.count
         tail.lastTimeEntry = times.entries.last?.timestamp ?? .none
         producers = checkpoint.producers
-        // Scanned epochs replace all later entries of the epoch checkpoint, including those of the skipped batches.
-        scannedEpochs = LeaderEpochs()
         return ScanStart(tail: tail, offsets: offsets, times: times, aborted: checkpoint.aborted)
     }
 
@@ -454,6 +456,7 @@ package struct LogLoader {
         var tail = start.tail
         let base = tail.segmentBase
         let preexistingSize = tail.segmentSize
+        if preexistingSize > 0 { scannedEpochs = LeaderEpochs() }
         let segment = Segment(
             active: file, base: base, directory: directory, fileSystem: fileSystem,
             capacity: max(configuration.segmentBytes, size), offsets: start.offsets, times: start.times,
@@ -595,9 +598,10 @@ package struct LogLoader {
 
     // MARK: Epochs and producers
 
-    /// Returns the log's leader epochs, and whether `leader-epoch-checkpoint` already matches them.
-    private func loadEpochs(start: Offset, end: Offset) throws(StorageError) -> (epochs: LeaderEpochs, areWritten: Bool)
-    {
+    /// Returns the log's leader epochs, and those in `leader-epoch-checkpoint` if it is readable.
+    private func loadEpochs(start: Offset, end: Offset) throws(StorageError) -> (
+        epochs: LeaderEpochs, written: LeaderEpochs?
+    ) {
         var written: LeaderEpochs?
         do {
             written = try LeaderEpochs(reading: directory, fileSystem: fileSystem)
@@ -614,7 +618,15 @@ package struct LogLoader {
             epochs.begin(entry.epoch, at: entry.start)
         }
         epochs.truncate(to: end + 1)
-        return (epochs, epochs == written)
+        return (epochs, written)
+    }
+
+    /// Whether all batches were scanned, or the last ones have the log's only epoch.
+    private func isConfirmedByScan(_ epochs: LeaderEpochs, start: Offset, segments: [Segment]) -> Bool {
+        guard epochs.entries.suffix(scannedEpochs.entries.count).map(\.epoch) == scannedEpochs.entries.map(\.epoch)
+        else { return false }
+        return segments.allSatisfy { $0.preexistingSize == 0 }
+            || (scannedEpochs.latest != nil && epochs.epoch(at: start) == epochs.latest)
     }
 
     private func allProducers(

@@ -9,7 +9,8 @@ import Bytes
 package import Environment
 import Records
 
-/// Reads the whole log and decides whether it can be loaded. Its only change to the log is to truncate a torn write.
+/// Reads the whole log and decides whether it can be loaded. It only truncates a torn write, and corrects the leader
+/// epoch checkpoint.
 package struct LogVerification {
     /// Describes a torn write that was truncated.
     package struct Truncation: Hashable, Sendable {
@@ -25,7 +26,7 @@ package struct LogVerification {
     private let fileSystem: any FileSystem
     private let recoveryPoint: Offset
     private let isClean: Bool
-    private let epochs: LeaderEpochs
+    private var epochs: LeaderEpochs
     private let maxEpoch: LeaderEpoch
 
     /// If `isClean`, all records were synced; otherwise, only those below `recoveryPoint`. `maxEpoch` is the highest
@@ -66,6 +67,12 @@ package struct LogVerification {
                 ? try scan(file, from: base, size: size) : Scan(position: 0, end: end, cause: .badOffset(base))
             end = found.end
             guard let cause = found.cause else { continue }
+            if case .badEpoch = cause, let corrected = try correctedEpochs(of: bases) {
+                try corrected.write(to: directory, fileSystem: fileSystem)
+                var verification = self
+                verification.epochs = corrected
+                return try verification.run()
+            }
             let tornWrite = Truncation(
                 path: path, position: found.position, byteCount: size - found.position, offset: end, cause: cause)
             return try truncateTornWrite(tornWrite, file: file, size: size, later: bases[(index + 1)...])
@@ -76,6 +83,21 @@ package struct LogVerification {
                 reason: "the log ends at offset \(end), but it had been synced up to offset \(recoveryPoint)")
         }
         return nil
+    }
+
+    /// Returns the epochs of the batches if the checkpoint is wrong, and nil if a batch is.
+    private func correctedEpochs(of bases: [Offset]) throws(StorageError) -> LeaderEpochs? {
+        var rebuilder = EpochRebuilder(epochs, start: epochs.entries.first?.start ?? .zero)
+        for base in bases {
+            let (file, size) = try fileSystem.storage.openWithSize(
+                directory + "/" + SegmentFiles.name(base, kind: .log))
+            var scanner = SegmentScanner(file, offset: base, fileSize: size)
+            while let batch = try scanner.next() {
+                guard batch.header.leaderEpoch <= max(maxEpoch, epochs.latest ?? .none) else { return nil }
+                rebuilder.add(batch.header)
+            }
+        }
+        return rebuilder.correcting(epochs)
     }
 
     private struct Scan {

@@ -156,7 +156,7 @@ package struct LogCheck {
                     text:
                         """
                         lists epoch \(known) for offset \(header.baseOffset), but the batch has epoch \
-                        \(header.leaderEpoch); one of the two is wrong, but no records are lost
+                        \(header.leaderEpoch); no records are lost, and repair rebuilds the file from the batches
                         """))
         }
     }

@@ -285,14 +285,18 @@ package struct LogRepair {
             actions.append("removed \(finding.path); the producer state will be rebuilt at the next startup")
         }
         var rebuild = IndexRebuilder(configuration)
-        // Rebuild the epoch checkpoint only if it is unreadable. If it disagrees with a batch, either one may be wrong.
-        let needsEpochs = report.findings.contains { $0.kind == .leaderEpochs && $0.offset == nil }
+        let needsEpochs = report.findings.contains { $0.kind == .leaderEpochs }
+        let listed = try? LeaderEpochs(reading: directory, fileSystem: fileSystem)
+        var epochs = EpochRebuilder(listed ?? LeaderEpochs(), start: .zero)
         guard needsEpochs || !faultySegments.isEmpty else { return }
         for base in all {
             let (file, size) = try fileSystem.storage.openWithSize(path(base, kind: .log))
             var scanner = SegmentScanner(file, offset: base, fileSize: size)
             rebuild.begin(base)
-            while let batch = try scanner.next() { rebuild.add(batch) }
+            while let batch = try scanner.next() {
+                rebuild.add(batch)
+                epochs.add(batch.header)
+            }
             guard faultySegments.contains(base) else { continue }
             try remove(base, kinds: [.transactionIndex])
             for (kind, content) in rebuild.contents() {
@@ -302,7 +306,10 @@ package struct LogRepair {
             actions.append("rebuilt the indexes of \(path(base, kind: .log))")
         }
         guard needsEpochs else { return }
-        try rebuild.epochs.write(to: directory, fileSystem: fileSystem)
+        let previous = listed ?? LeaderEpochs()
+        let corrected = epochs.correcting(previous) ?? previous
+        guard corrected != listed else { return }
+        try corrected.write(to: directory, fileSystem: fileSystem)
         actions.append("rebuilt \(directory)/\(LeaderEpochs.fileName)")
     }
 
@@ -336,10 +343,9 @@ package struct LogRepair {
     }
 }
 
-/// The indexes and leader epochs of a log, rebuilt from its batches.
+/// The indexes of a log, rebuilt from its batches.
 private struct IndexRebuilder {
     private let configuration: LogConfiguration
-    private(set) var epochs = LeaderEpochs()
     private var producers = ProducerStates()
     private var tail = LogTail(at: .zero)
     private var offsets = OffsetIndex()
@@ -359,7 +365,6 @@ private struct IndexRebuilder {
         let placement = tail.advance(batch.header, configuration: configuration, mayRoll: false)
         if let entry = placement.offsetEntry { offsets.append(entry) }
         if let entry = placement.timeEntry { times.append(entry) }
-        epochs.recordIfNewer(batch.header.leaderEpoch, at: batch.header.baseOffset)
         if let ended = producers.record(batch, isReplay: true) { aborted.append(ended) }
     }
 
