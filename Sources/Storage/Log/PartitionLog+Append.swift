@@ -247,7 +247,7 @@ extension PartitionLog {
     /// Seals a rolled segment. If its indexes cannot be written, the next startup rebuilds them.
     private func seal(_ segment: Segment, tail: LogTail) {
         precondition(segment.base == tail.segmentBase, "the segment being sealed must match the log tail")
-        segment.setSealedSize(tail.segmentSize)
+        segment.setEnd(tail)
         do {
             try segment.writeIndexes(endingWith: tail.nextTimeEntry())
             segment.seal()

@@ -59,10 +59,11 @@ extension PartitionLog {
     }
 
     func compactionInfo(_ view: ReadView, withIndexes: Bool) throws(StorageError) -> [CompactionSegmentInfo] {
+        let needsAge = configuration.compactionLagMilliseconds > 0
         let needsFirstTimestamp = configuration.compactionLagMaxMilliseconds < .max
         var all: [CompactionSegmentInfo] = []
         for index in view.segments.indices {
-            var metadata = CompactionSegmentInfo(try metadata(of: index, in: view))
+            var metadata = CompactionSegmentInfo(needsAge ? try metadata(of: index, in: view) : view.info(of: index))
             let segment = view.segments[index]
             if needsFirstTimestamp, metadata.segment.size >= BatchHeader.size {
                 metadata.firstTimestamp = try segment.firstTimestamp(isSealed: !metadata.segment.isActive)

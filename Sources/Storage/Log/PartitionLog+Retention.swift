@@ -61,7 +61,8 @@ extension PartitionLog {
             configuration, now: now, highWatermark: highWatermark, startOffset: view.startOffset, size: size)
         var found: Expiry?
         for index in view.segments.indices {
-            var metadata = try metadata(of: index, in: view)
+            var metadata = view.info(of: index)
+            if retention.dependsOnAge(metadata) { metadata = try self.metadata(of: index, in: view) }
             if view.isRemoteOnly(view.startOffset) {
                 // Expiring this segment also expires the remote objects before it, and its own timestamps do not show
                 // that they are old enough.
@@ -88,18 +89,15 @@ extension PartitionLog {
     /// The metadata that retention and compaction need for the segment at `index`.
     func metadata(of index: Int, in view: ReadView) throws(StorageError) -> SegmentInfo {
         let segment = view.segments[index]
-        let isActive = index == view.segments.count - 1
-        let timestamp: Timestamp
-        if !isActive {
-            timestamp = try segment.largestTimestamp()
+        var info = view.info(of: index)
+        if !info.isActive {
+            info.largestTimestamp = try segment.largestTimestamp()
         } else if let newest = activeMaxTimestamp(of: segment) {
-            timestamp = newest.timestamp
+            info.largestTimestamp = newest.timestamp
         } else {
-            timestamp = try segment.lastModified()
+            info.largestTimestamp = try segment.lastModified()
         }
-        return SegmentInfo(
-            base: segment.base, end: isActive ? view.end : view.segments[index + 1].base,
-            size: view.size(of: index), largestTimestamp: timestamp, isActive: isActive)
+        return info
     }
 
     // MARK: Removal
@@ -185,5 +183,13 @@ extension PartitionLog {
 }
 
 extension PartitionLog.ReadView {
+    /// Describes a segment without reading its age, which counts as the far future.
+    func info(of index: Int) -> SegmentInfo {
+        let isActive = index == segments.count - 1
+        return SegmentInfo(
+            base: segments[index].base, end: isActive ? end : segments[index + 1].base, size: size(of: index),
+            largestTimestamp: Timestamp(milliseconds: .max), isActive: isActive)
+    }
+
     fileprivate var segmentCountBelowStart: Int { segments.dropFirst().prefix { $0.base <= startOffset }.count }
 }

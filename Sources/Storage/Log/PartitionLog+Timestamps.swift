@@ -40,13 +40,11 @@ extension PartitionLog {
     ) throws(StorageError) -> TimestampedOffset? {
         for (index, segment) in view.segments.enumerated() {
             var cursor = SegmentCursor(self, index: index, in: view, access: access)
-            if index + 1 < view.segments.count, let last = try segment.lastTimeEntry(mayWait: cursor.mayBlock),
-                last.timestamp < timestamp
+            if index + 1 < view.segments.count, try segment.maxTimestamp(mayWait: cursor.mayBlock).timestamp < timestamp
             {
                 continue
             }
-            var position = try cursor.start(
-                for: try segment.offset(below: timestamp, mayWait: cursor.mayBlock))
+            var position = try searchStart(for: timestamp, cursor: &cursor)
             while let found = try cursor.next(at: position) {
                 guard found.header.baseOffset < limit else { return nil }
                 try requireUndamaged(cursor.skippedDamage, below: found.header.baseOffset, segment: segment, view: view)
@@ -60,6 +58,17 @@ extension PartitionLog {
             try requireUndamaged(cursor.skippedDamage, below: limit, segment: segment, view: view)
         }
         return nil
+    }
+
+    /// Returns a position before which every record is older than `timestamp`. Ignores a time index entry that does not
+    /// match its batch.
+    private func searchStart(for timestamp: Timestamp, cursor: inout SegmentCursor) throws(StorageError) -> Int {
+        let segment = cursor.segment
+        guard let entry = try segment.timeEntry(below: timestamp, mayWait: cursor.mayBlock) else { return 0 }
+        let found = try locate(TimestampedOffset(entry, base: segment.base).offset, cursor: &cursor)
+        if let found, found.header.maxTimestamp == entry.timestamp { return found.position }
+        guard cursor.mayBlock else { throw .file(.wouldBlock) }
+        return 0
     }
 
     /// Returns the timestamp of the first record at or after `offset`, skipping transaction markers and empty batches,
@@ -189,8 +198,9 @@ extension PartitionLog {
         var best: (index: Int, timestamp: Timestamp, offset: Offset)?
         for (index, segment) in view.segments.enumerated() where segment.base < limit {
             let isActive = index + 1 == view.segments.count
-            let newest = isActive ? activeMaxTimestamp(of: segment) : nil
-            let found = if let newest { newest } else { try sealedMaxTimestamp(segment, access: access) }
+            var found = isActive ? activeMaxTimestamp(of: segment) : nil
+            // The active segment may have been sealed since the view was taken.
+            if found == nil, segment.sealedSize > 0 { found = try segment.maxTimestamp(mayWait: access == .mayBlock) }
             guard let candidate = found else { continue }
             if candidate.timestamp > best?.timestamp ?? .none {
                 best = (index, candidate.timestamp, candidate.offset)
@@ -230,8 +240,4 @@ extension PartitionLog {
         return nil
     }
 
-    private func sealedMaxTimestamp(_ segment: Segment, access: DiskAccess) throws(StorageError) -> TimestampedOffset? {
-        guard let entry = try segment.lastTimeEntry(mayWait: access == .mayBlock) else { return nil }
-        return TimestampedOffset(timestamp: entry.timestamp, offset: segment.base + Int64(entry.relativeOffset))
-    }
 }

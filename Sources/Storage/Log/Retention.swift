@@ -68,6 +68,11 @@ package struct Retention: Sendable {
         return true
     }
 
+    /// Whether `shouldDelete` needs the segment's `largestTimestamp`.
+    func dependsOnAge(_ segment: SegmentInfo) -> Bool {
+        maxAgeMs != nil && !isBelowStart(segment) && !exceedsSize(segment)
+    }
+
     private func isBelowStart(_ segment: SegmentInfo) -> Bool { !segment.isActive && segment.end <= startOffset }
 
     private func isTooOld(_ segment: SegmentInfo) -> Bool {

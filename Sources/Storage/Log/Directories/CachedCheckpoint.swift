@@ -32,8 +32,11 @@ struct CachedCheckpoint: Sendable {
     mutating func write(extra: String, in directory: String, fileSystem: any FileSystem) throws(StorageError) {
         guard writtenExtra != extra else { return }
         invalidate()
-        var writer = ByteWriter(capacity: entries.count + extra.utf8.count + 32)
-        writer.write(utf8: "0\n\(count + (extra.isEmpty ? 0 : 1))\n" + extra)
+        let head = "0\n\(count + (extra.isEmpty ? 1 : 2))\n"
+        let checksum = OffsetCheckpoint.checksumLine(
+            head: ByteSlice(head.utf8), entries: [ByteSlice(extra.utf8), entries])
+        var writer = ByteWriter(capacity: entries.count + extra.utf8.count + 64)
+        writer.write(utf8: head + checksum + extra)
         writer.write(entries)
         try CheckpointFile.replace(name, in: directory, with: writer.finishSlice(), fileSystem: fileSystem)
         writtenExtra = extra

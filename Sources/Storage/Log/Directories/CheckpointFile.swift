@@ -50,6 +50,11 @@ package enum CheckpointFile {
         _ path: String, fieldCount: Int, fileSystem: any FileSystem
     ) throws(StorageError) -> [[Substring]]? {
         guard let content = try content(path, fileSystem: fileSystem) else { return nil }
+        return try entries(of: content, at: path, fieldCount: fieldCount)
+    }
+
+    /// Like `read`, for the `content` of the file at `path`.
+    static func entries(of content: ByteSlice, at path: String, fieldCount: Int) throws(StorageError) -> [[Substring]] {
         // Splitting UTF-8 bytes is many times faster than splitting characters.
         let lines = content.string.utf8.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
         guard lines.count >= 2, Substring(lines[0]) == "0" else {

@@ -1,7 +1,8 @@
 // A checkpoint file with one offset per partition, such as `recovery-point-offset-checkpoint`.
 //
 //     0
-//     3
+//     4
+//     :crc32c:AAAAAAAAAAAAAAAAnOkLUw 0 0     the checksum of all other lines
 //     orders 0 1234                          topic, partition, offset
 //     orders 1 77
 //     orders:81GDrX5ARUeXAvIvU88V0Q 0 0      the topic id for which the entries of `orders` were written
@@ -10,7 +11,11 @@
 // lets startup distinguish them from entries of a recreated topic. The ID line is compatible with Apache Kafka: no
 // topic name contains a colon, so Kafka treats it as an unknown partition and drops it when rewriting the file. Entries
 // are then matched by name alone.
+//
+// These offsets decide which records are deleted, so a file with a wrong checksum is unreadable. The checksum has the
+// form of a topic ID line, which Kafka and earlier releases drop. It comes first, so that a truncation cannot remove it.
 
+import Bytes
 package import Basics
 package import Environment
 
@@ -50,7 +55,11 @@ package struct OffsetCheckpoint: Hashable, Sendable {
         if path.hasSuffix(LogDirectory.cleanedOffsets), try fileSystem.storage.attributes(path)?.size == 0 {
             return nil
         }
-        guard let entries = try CheckpointFile.read(path, fieldCount: 3, fileSystem: fileSystem) else { return nil }
+        guard let content = try CheckpointFile.content(path, fileSystem: fileSystem) else { return nil }
+        let entries = try CheckpointFile.entries(of: content, at: path, fieldCount: 3)
+        guard !OffsetCheckpoint.hasWrongChecksum(content) else {
+            throw .malformed(path: path, reason: "the checksum on line 3 does not match the file")
+        }
         var offsets: [TopicPartition: Offset] = [:]
         var topicIds: [String: Uuid] = [:]
         if topic == nil {
@@ -65,7 +74,7 @@ package struct OffsetCheckpoint: Hashable, Sendable {
             }
             if let topic, !entry[0].utf8.elementsEqual(topic.utf8) { continue }
             if let (topic, id) = OffsetCheckpoint.topicId(in: entry[0]) {
-                topicIds[topic] = id
+                if topic != OffsetCheckpoint.checksumName { topicIds[topic] = id }
             } else {
                 offsets[TopicPartition(String(entry[0]), partition)] = Offset(offset)
             }
@@ -92,6 +101,26 @@ package struct OffsetCheckpoint: Hashable, Sendable {
 
     /// Replaces the checkpoint `name` in `directory`.
     package func write(to name: String, in directory: String, fileSystem: any FileSystem) throws(StorageError) {
-        try CheckpointFile.write(lines, to: name, in: directory, fileSystem: fileSystem)
+        var file = CachedCheckpoint(name: name)
+        file.update(self)
+        try file.write(extra: "", in: directory, fileSystem: fileSystem)
+    }
+
+    // MARK: Checksum
+
+    private static let checksumName = ":crc32c"
+
+    /// The line between the first two lines of a file, `head`, and its other entries.
+    static func checksumLine(head: ByteSlice, entries: [ByteSlice]) -> String {
+        let checksum = entries.reduce(head.crc32c()) { $1.crc32c(continuing: $0) }
+        return "\(checksumName)\(separator)\(Uuid(high: 0, low: UInt64(checksum))) 0 0\n"
+    }
+
+    private static func hasWrongChecksum(_ content: ByteSlice) -> Bool {
+        let lines = content.prefix(80).array.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
+        guard lines.count > 3, lines[2].starts(with: checksumName.utf8) else { return false }
+        let expected = checksumLine(
+            head: content.prefix(lines[2].startIndex), entries: [content.dropFirst(lines[3].startIndex)])
+        return !lines[2].elementsEqual(expected.utf8.dropLast())
     }
 }

@@ -335,6 +335,8 @@ package struct LogLoader {
         var segment: Segment
         var tail: LogTail
         var isTorn = false
+        /// The maximum timestamp of the batches that were read.
+        var scannedMaxTimestamp = Timestamp.none
     }
 
     /// Whether a sync or a clean shutdown has made all files of a segment durable. If not, the segment is scanned and
@@ -390,7 +392,20 @@ package struct LogLoader {
             if files.withTransactionIndex.contains(base) { start.aborted = try decodeAborted(base) }
             try start.resumeAfterLastEntry(file: file, size: size)
         }
+        let loaded = try scan(file, from: start, size: size, sealedBefore: next, isDurable: isDurable)
+        guard isDurable, try !confirmsTimeIndex(loaded, resumedAt: start) else { return loaded }
+        Coverage.mark("startup: the batches contradict the active time index")
+        start = ScanStart(tail: LogTail(at: base), aborted: start.aborted)
+        scannedEpochs = LeaderEpochs()
         return try scan(file, from: start, size: size, sealedBefore: next, isDurable: isDurable)
+    }
+
+    /// A clean shutdown ends the time index with the segment's maximum timestamp, on which all later entries build.
+    private func confirmsTimeIndex(_ loaded: LoadedSegment, resumedAt start: ScanStart) throws(StorageError) -> Bool {
+        let indexed = TimestampedOffset(start.times.entries.last, base: loaded.segment.base)
+        let usesIndexes = start.offsets.count > 0 || start.times.count > 0
+        if !usesIndexes || indexed.timestamp == loaded.scannedMaxTimestamp { return true }
+        return try loaded.segment.isMaxTimestamp(indexed, size: loaded.tail.segmentSize)
     }
 
     /// The state of a segment at the position where its scan begins.
@@ -465,6 +480,7 @@ package struct LogLoader {
         // If this startup is interrupted, the next one would trust the partly written indexes of such a segment.
         let needsMarker = isClean || (next.map { $0 < recoveryPoint } ?? false)
         var marker: String?
+        var maxTimestamp = Timestamp.none
         var scanner = SegmentScanner(file, from: preexistingSize, offset: tail.endOffset, fileSize: size)
         var rewriter = UnsyncedRewriter(file, recoveryPoint: recoveryPoint)
         while let batch = try scanner.next() {
@@ -476,6 +492,7 @@ package struct LogLoader {
                     reason: "offset \(batch.header.lastOffset) is too far from the segment's base offset")
             }
             let placement = tail.advance(batch.header, configuration: configuration, mayRoll: false)
+            maxTimestamp = max(maxTimestamp, batch.header.maxTimestamp)
             if segment.addEntries(placement) {
                 if needsMarker, marker == nil { marker = try createRebuildMarker(for: base) }
                 try ignoringFullDisk { () throws(StorageError) in try segment.writeEntries() }
@@ -509,7 +526,7 @@ package struct LogLoader {
             try segment.syncIndexes()
         }
         if let marker { try remove(marker) }
-        return LoadedSegment(segment: segment, tail: tail, isTorn: isTorn)
+        return LoadedSegment(segment: segment, tail: tail, isTorn: isTorn, scannedMaxTimestamp: maxTimestamp)
     }
 
     /// Runs a step of the rewrite, unless none is needed or the disk is full.
@@ -575,7 +592,7 @@ package struct LogLoader {
     }
 
     private mutating func seal(_ segment: Segment, tail: LogTail) throws(StorageError) {
-        segment.setSealedSize(tail.segmentSize)
+        segment.setEnd(tail)
         let written: Void? = try ignoringFullDisk { () throws(StorageError) in
             try segment.writeIndexes(endingWith: tail.nextTimeEntry())
         }

@@ -88,6 +88,11 @@ extension LogCheck {
                     text: "the maximum timestamp up to offset \(offset) is \(maxTimestamp), not \(entry.timestamp)")
             }
         }
+        if let newer = batches.starts[next...].first(where: { $0.header.maxTimestamp > maxTimestamp })?.header {
+            return addFinding(
+                .timeIndex, base: base, file: .timeIndex, at: index.entries.count * TimeIndex.entrySize,
+                text: "ends before the timestamp \(newer.maxTimestamp) at offset \(newer.lastOffset)")
+        }
         checkTrailingBytes(
             .timeIndex, base: base, file: .timeIndex, bytes: bytes, used: index.entries.count * TimeIndex.entrySize)
     }

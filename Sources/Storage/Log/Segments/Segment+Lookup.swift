@@ -138,17 +138,11 @@ extension Segment {
         }
     }
 
-    /// Returns an offset up to which every record of the segment is older than `timestamp`.
-    func offset(below timestamp: Timestamp, mayWait: Bool) throws(StorageError) -> Offset {
-        let relative = try withTimeIndex(mayWait: mayWait) { index throws(StorageError) in
-            try index.relativeOffset(below: timestamp, mayWait: mayWait)
+    /// The last entry of the time index that is older than `timestamp`.
+    func timeEntry(below timestamp: Timestamp, mayWait: Bool) throws(StorageError) -> TimeIndex.Entry? {
+        try withTimeIndex(mayWait: mayWait) { index throws(StorageError) in
+            try index.entry(below: timestamp, mayWait: mayWait)
         }
-        return base + Int64(relative)
-    }
-
-    /// The last entry of the time index.
-    func lastTimeEntry(mayWait: Bool) throws(StorageError) -> TimeIndex.Entry? {
-        try withTimeIndex(mayWait: mayWait) { index throws(StorageError) in try index.last(mayWait: mayWait) }
     }
 
     // MARK: Batches

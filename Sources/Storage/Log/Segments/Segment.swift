@@ -44,7 +44,7 @@ package final class Segment: Sendable {
         /// The size of a sealed segment, in bytes.
         var size: Int
         /// The maximum timestamp of a sealed segment, loaded lazily.
-        var largestTimestamp: Timestamp?
+        var maxTimestamp: TimestampedOffset?
         /// The maximum timestamp of a sealed segment's first batch, loaded lazily.
         var firstTimestamp: Timestamp?
         /// The files may have been renamed or removed. Open files stay open, but no more may be opened by path.
@@ -206,8 +206,13 @@ package final class Segment: Sendable {
     /// The size of the sealed segment.
     package var sealedSize: Int { state.withLock { $0.size } }
 
-    /// Sets the final size just before the segment is sealed.
-    package func setSealedSize(_ size: Int) { state.withLock { $0.size = size } }
+    /// Sets the final size and maximum timestamp just before the segment is sealed.
+    package func setEnd(_ tail: LogTail) {
+        state.withLock { state in
+            state.size = tail.segmentSize
+            state.maxTimestamp = TimestampedOffset(timestamp: tail.maxTimestamp, offset: tail.maxTimestampOffset)
+        }
+    }
 
     package func path(_ kind: SegmentFileKind) -> String { store.path(base, kind: kind) }
 
@@ -256,20 +261,6 @@ package final class Segment: Sendable {
     func closeAll() {
         state.withLock { $0.isPinnedOpen = $0.arePathsInvalid || $0.areIndexFilesAbandoned }
         close()
-    }
-
-    /// Returns a sealed segment's maximum timestamp, or the file's modification time if no record has one. Retention
-    /// calls this for every segment, so a time index opened here is closed again.
-    package func largestTimestamp() throws(StorageError) -> Timestamp {
-        if let existing = state.withLock({ $0.largestTimestamp }) { return existing }
-        let isOpen = state.withLock { $0.times != nil }
-        let last = try withTimeIndex(mayWait: true) { index throws(StorageError) in try index.last() }
-        let timestamp = if let last { last.timestamp } else { try lastModified() }
-        state.withLock { state in
-            state.largestTimestamp = timestamp
-            if !isOpen, !state.arePathsInvalid { state.times = nil }
-        }
-        return timestamp
     }
 
     /// Returns the first batch's maximum timestamp, or nil if the file does not start with a batch. Compaction calls

@@ -44,11 +44,10 @@ package struct TimeIndexEntry: SparseIndexEntry {
 }
 
 extension SparseIndex where IndexEntry == TimeIndexEntry {
-    /// Returns a relative offset up to which every record is older than `timestamp`: that of the last entry below it,
-    /// or 0.
-    package func relativeOffset(below timestamp: Timestamp, mayWait: Bool) throws(StorageError) -> Int32 {
+    /// Returns the last entry below `timestamp`. Every record up to its offset is older than `timestamp`.
+    package func entry(below timestamp: Timestamp, mayWait: Bool) throws(StorageError) -> Entry? {
         var resident = 0..<0
         let below = try count(mayWait, resident: &resident) { $0.timestamp < timestamp }
-        return below == 0 ? 0 : try entry(at: below - 1, mayWait: mayWait, resident: &resident).relativeOffset
+        return below == 0 ? nil : try entry(at: below - 1, mayWait: mayWait, resident: &resident)
     }
 }
