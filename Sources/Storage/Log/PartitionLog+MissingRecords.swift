@@ -14,7 +14,7 @@ extension PartitionLog {
     /// Returns the offsets lost since `previous` was recorded. Without a new loss, returns what remains of the earlier
     /// one, or nil. Blocks on disk I/O.
     package func missing(since previous: PreviousLogState) throws(StorageError) -> MissingRecords? {
-        if let fingerprint = previous.fingerprint, fingerprint == self.fingerprint {
+        if let fingerprint = previous.fingerprint, fingerprint == self.fingerprint(from: fingerprint.start) {
             return stillMissing(previous.missing)
         }
         let isExplained = previous.missing?.state == .accepted || previous.missing?.state == .repaired

@@ -14,11 +14,15 @@ import Synchronization
 extension PartitionLog {
     /// Deletes all records, leaving an empty log at `offset`. No write may be in progress. The caller must write the
     /// recovery point, log start offset and cleaner checkpoints before the next append.
-    package func truncateFully(startingAt offset: Offset) throws(StorageError) {
+    ///
+    /// `saveCheckpoints` is called before any file changes, as in `truncate`.
+    package func truncateFully(
+        startingAt offset: Offset, saveCheckpoints: () throws(StorageError) -> Void = { () throws(StorageError) in }
+    ) throws(StorageError) {
         guard SegmentFiles.validBaseOffsets.contains(offset) else {
             throw .malformed(path: directory, reason: "invalid log start offset \(offset)")
         }
-        try resetToEmpty { () throws(StorageError) in
+        try resetToEmpty(saveCheckpoints: saveCheckpoints) { () throws(StorageError) in
             (
                 try createSegment(at: offset),
                 InitialLogState(startOffset: offset, offset: offset, epochs: LeaderEpochs())
@@ -27,11 +31,16 @@ extension PartitionLog {
     }
 
     /// Removes all segment files, then continues with the segment and initial state that `initialize` returns.
-    func resetToEmpty(_ initialize: () throws(StorageError) -> (Segment, InitialLogState)) throws(StorageError) {
+    func resetToEmpty(
+        saveCheckpoints: () throws(StorageError) -> Void,
+        initialize: () throws(StorageError) -> (Segment, InitialLogState)
+    ) throws(StorageError) {
         try withMaintenanceLock { () throws(StorageError) in
             try truncateFailedWriteFiles()
             for segment in view.segments { segment.invalidatePaths() }
             try truncating { () throws(StorageError) in
+                atomicRecoveryPoint.min(startOffset.rawValue, ordering: .acquiringAndReleasing)
+                try checkpointBeforeTruncation(saveCheckpoints)
                 try removeAllFiles()
                 let (segment, initialState) = try initialize()
                 resetState(with: segment, initialState: initialState)

@@ -36,12 +36,7 @@ extension PartitionLog {
             for segment in view.segments[point.segment...] { segment.invalidatePaths() }
             try truncating { () throws(StorageError) in
                 lowerEnd(to: point)
-                do throws(StorageError) {
-                    try saveCheckpoints()
-                } catch {
-                    Coverage.mark("log: cannot checkpoint before a truncation")
-                    guard error.isOutOfResources else { throw error }
-                }
+                try checkpointBeforeTruncation(saveCheckpoints)
                 if checkpointedIndexes == nil { try RecoveryCheckpoint.remove(in: directory, fileSystem: fileSystem) }
                 try forgetCompactionGaps(ifAnyAbove: point.end)
                 try removeFiles(after: point, file: active)
@@ -51,6 +46,15 @@ extension PartitionLog {
             try recordPresentCompactionGaps()
         }
         return endOffset
+    }
+
+    func checkpointBeforeTruncation(_ save: () throws(StorageError) -> Void) throws(StorageError) {
+        do throws(StorageError) {
+            try save()
+        } catch {
+            Coverage.mark("log: cannot checkpoint before a truncation")
+            guard error.isOutOfResources else { throw error }
+        }
     }
 
     /// Where a truncated log ends.

@@ -176,7 +176,7 @@ extension Partition {
             // `truncate` cannot go below the first segment.
             if end < log.view.segments[0].base {
                 Coverage.mark("follower: truncate below the first segment")
-                try log.truncateReplicaFully(startingAt: end)
+                try log.truncateReplicaFully(startingAt: end, saveCheckpoints: self.asEmptyLog(checkpoint))
             } else {
                 _ = try log.truncate(to: end, saveCheckpoints: checkpoint)
             }
@@ -194,7 +194,7 @@ extension Partition {
     ) {
         let task = TruncationTask(epoch: epoch, checkpoint: checkpoint, completion: completion) {
             log throws(StorageError) in
-            try log.truncateReplicaFully(startingAt: offset)
+            try log.truncateReplicaFully(startingAt: offset, saveCheckpoints: self.asEmptyLog(checkpoint))
         }
         acquireLane { _ in self.runTruncation(task, pool: pool, loop: loop) }
     }
@@ -207,9 +207,18 @@ extension Partition {
     ) {
         let task = TruncationTask(epoch: epoch, checkpoint: checkpoint, completion: completion) {
             log throws(StorageError) in
-            try log.reset(at: initialState)
+            try log.reset(at: initialState, saveCheckpoints: self.asEmptyLog(checkpoint))
         }
         acquireLane { _ in self.runTruncation(task, pool: pool, loop: loop) }
+    }
+
+    /// Wraps `checkpoint` so that it claims no committed records, because the log is about to be emptied.
+    private func asEmptyLog(_ checkpoint: @escaping () throws(StorageError) -> Void) -> () throws(StorageError) -> Void
+    {
+        { [self] () throws(StorageError) in
+            atomicHighWatermark.min(log.startOffset.rawValue, ordering: .acquiringAndReleasing)
+            try checkpoint()
+        }
     }
 
     /// A truncation or reset of the log, which holds the lane until it completes.

@@ -31,7 +31,9 @@ struct CompactionGaps {
     /// Returns nil if the gaps are unknown, because the file is missing or malformed.
     static func read(in directory: String, fileSystem: any FileSystem) throws(StorageError) -> CompactionGaps? {
         do throws(StorageError) {
-            guard let lines = try CheckpointFile.read(directory + "/" + fileName, fieldCount: 2, fileSystem: fileSystem)
+            guard
+                let lines = try CheckpointFile.read(
+                    directory + "/" + fileName, fieldCount: 2, withChecksum: true, fileSystem: fileSystem)
             else { return nil }
             var ranges: [Range<Offset>] = []
             for line in lines {
@@ -46,7 +48,7 @@ struct CompactionGaps {
 
     fileprivate func write(to directory: String, fileSystem: any FileSystem) throws(StorageError) {
         let lines = ranges.map { "\($0.lowerBound) \($0.upperBound)" }
-        try CheckpointFile.write(lines, to: Self.fileName, in: directory, fileSystem: fileSystem)
+        try CheckpointFile.write(lines, to: Self.fileName, in: directory, withChecksum: true, fileSystem: fileSystem)
     }
 
     /// The caller must sync the directory.

@@ -8,6 +8,9 @@
 //     2                        number of entries
 //     orders 0 1234            one entry per line, fields separated by a space
 //     orders 1 77
+//
+// A file that Kafka does not read can end with the line `crc32c:N`, the checksum of all earlier bytes. Earlier releases
+// ignore that line.
 
 package import Bytes
 package import Environment
@@ -38,19 +41,37 @@ package enum CheckpointFile {
 
     /// Replaces a checkpoint's entries with `lines`.
     package static func write(
-        _ lines: [String], to name: String, in directory: String, fileSystem: any FileSystem
+        _ lines: [String], to name: String, in directory: String, withChecksum: Bool = false, fileSystem: any FileSystem
     ) throws(StorageError) {
-        let text = "0\n\(lines.count)\n" + lines.map { $0 + "\n" }.joined()
+        var text = "0\n\(lines.count)\n" + lines.map { $0 + "\n" }.joined()
+        if withChecksum { text += checksumLine(of: ByteSlice(text.utf8)) }
         try replace(name, in: directory, with: ByteSlice(Array(text.utf8)), fileSystem: fileSystem)
     }
 
     /// Reads a checkpoint's entries, split into fields. Returns nil if the file does not exist. Throws if the file is
     /// incomplete or has an unknown version; a zero-length file is an error, not an empty list.
     package static func read(
-        _ path: String, fieldCount: Int, fileSystem: any FileSystem
+        _ path: String, fieldCount: Int, withChecksum: Bool = false, fileSystem: any FileSystem
     ) throws(StorageError) -> [[Substring]]? {
         guard let content = try content(path, fileSystem: fileSystem) else { return nil }
-        return try entries(of: content, at: path, fieldCount: fieldCount)
+        let entries = try entries(of: content, at: path, fieldCount: fieldCount)
+        guard !withChecksum || isIntact(content) else {
+            throw .malformed(path: path, reason: "the file is truncated or does not match its checksum")
+        }
+        return entries
+    }
+
+    private static let checksumPrefix = "crc32c:"
+
+    private static func checksumLine(of content: ByteSlice) -> String { "\(checksumPrefix)\(content.crc32c())\n" }
+
+    private static func isIntact(_ content: ByteSlice) -> Bool {
+        let bytes = content.array
+        let newline = UInt8(ascii: "\n")
+        guard bytes.last == newline, let previous = bytes.dropLast().lastIndex(of: newline) else { return false }
+        let lastLine = bytes[(previous + 1)...]
+        return !lastLine.starts(with: checksumPrefix.utf8)
+            || lastLine.elementsEqual(checksumLine(of: content.prefix(previous + 1)).utf8)
     }
 
     /// Like `read`, for the `content` of the file at `path`.

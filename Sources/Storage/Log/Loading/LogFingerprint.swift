@@ -41,11 +41,14 @@ package struct LogFingerprint: Hashable, Sendable {
 }
 
 extension PartitionLog {
-    package var fingerprint: LogFingerprint {
+    package var fingerprint: LogFingerprint { fingerprint(from: .zero) }
+
+    /// Leaves out the segments below `start`, which an incremental copy of the directory may have kept.
+    func fingerprint(from start: Offset) -> LogFingerprint {
         let view = view
         let last = writer.withLock { $0.tail.lastChecksum }
-        let segments = view.segments.indices.map { (view.segments[$0].base, view.size(of: $0)) }
-        return LogFingerprint(segments, end: view.end, lastChecksum: last)
+        let segments = view.segments.indices.map { (base: view.segments[$0].base, size: view.size(of: $0)) }
+        return LogFingerprint(segments.filter { $0.base >= start }, end: view.end, lastChecksum: last)
     }
 }
 
@@ -57,7 +60,8 @@ extension LogDirectory {
         let lines = fingerprints.sorted { $0.key < $1.key }.map { id, fingerprint in
             "\(id.topic) \(id.partition) \(brokerEpoch) \(fingerprint.start) \(fingerprint.end) \(fingerprint.digest)"
         }
-        try CheckpointFile.write(lines, to: LogDirectory.inventoryName, in: path, fileSystem: fileSystem)
+        try CheckpointFile.write(
+            lines, to: LogDirectory.inventoryName, in: path, withChecksum: true, fileSystem: fileSystem)
     }
 
     /// Reads the fingerprints from the clean shutdown of `brokerEpoch`. Returns nil if the file is missing or comes
@@ -66,7 +70,8 @@ extension LogDirectory {
         _ path: String, brokerEpoch epoch: Int64, fileSystem: any FileSystem
     ) throws(StorageError) -> [TopicPartition: LogFingerprint]? {
         let file = path + "/" + LogDirectory.inventoryName
-        guard let lines = try CheckpointFile.read(file, fieldCount: 6, fileSystem: fileSystem) else { return nil }
+        guard let lines = try CheckpointFile.read(file, fieldCount: 6, withChecksum: true, fileSystem: fileSystem)
+        else { return nil }
         var fingerprints: [TopicPartition: LogFingerprint] = [:]
         for line in lines {
             guard let partition = Int32(line[1]), let shutdownEpoch = Int64(line[2]), let start = Int64(line[3]),

@@ -98,11 +98,16 @@ extension PartitionLog {
 
     /// Like `truncateFully`, but safe with tiered storage. When truncating backward, a tiered log restarts no later
     /// than its log start offset, because a later start would hide older objects.
-    package func truncateReplicaFully(startingAt offset: Offset) throws(StorageError) {
-        guard configuration.remoteId != nil else { return try truncateFully(startingAt: offset) }
+    package func truncateReplicaFully(
+        startingAt offset: Offset, saveCheckpoints: () throws(StorageError) -> Void = { () throws(StorageError) in }
+    ) throws(StorageError) {
+        guard configuration.remoteId != nil else {
+            return try truncateFully(startingAt: offset, saveCheckpoints: saveCheckpoints)
+        }
         try TieringMarkerFiles.requireBucketCheck(directory, fileSystem: fileSystem)
         isBucketCheckPending.store(true, ordering: .relaxed)
-        try truncateFully(startingAt: offset > endOffset ? offset : min(offset, startOffset))
+        try truncateFully(
+            startingAt: offset > endOffset ? offset : min(offset, startOffset), saveCheckpoints: saveCheckpoints)
     }
 
     /// Returns the state needed to start another log at the segment containing `offset`, or at the first local segment
@@ -151,8 +156,11 @@ extension PartitionLog {
     }
 
     /// Deletes all records, like `truncateFully`, and continues from `initialState`.
-    package func reset(at initialState: InitialLogState) throws(StorageError) {
-        try replaceContents(with: initialState)
+    package func reset(
+        at initialState: InitialLogState,
+        saveCheckpoints: () throws(StorageError) -> Void = { () throws(StorageError) in }
+    ) throws(StorageError) {
+        try replaceContents(with: initialState, saveCheckpoints: saveCheckpoints)
         markBucketChecked()
         removeBucketCheckMarker()
     }
@@ -175,8 +183,11 @@ extension PartitionLog {
     }
 
     /// The segment is created last, because startup ignores the other files without it.
-    private func replaceContents(with initialState: InitialLogState) throws(StorageError) {
-        try resetToEmpty { () throws(StorageError) in
+    private func replaceContents(
+        with initialState: InitialLogState,
+        saveCheckpoints: () throws(StorageError) -> Void = { () throws(StorageError) in }
+    ) throws(StorageError) {
+        try resetToEmpty(saveCheckpoints: saveCheckpoints) { () throws(StorageError) in
             try initialState.epochs.write(to: directory, fileSystem: fileSystem)
             try ProducerSnapshot.write(
                 initialState.producers, at: initialState.offset, to: directory, fileSystem: fileSystem)

@@ -167,6 +167,7 @@ package struct DirectoryCheck {
             directory, fileSystem: fileSystem, isBrokerRunning: isBrokerRunning, isClean: isClean,
             recoveryPoint: point ?? .zero,
             only: only)
+        if let recorded = partition.flatMap({ fingerprints?[$0] }) { check.fingerprintStart = recorded.start }
         return try check.run()
     }
 

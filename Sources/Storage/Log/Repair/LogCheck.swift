@@ -17,6 +17,8 @@ package struct LogCheck {
     let isCleanlyClosed: Bool
     private let isBrokerRunning: Bool
     private let only: Offset?
+    /// The first segment at the clean shutdown. If it still exists, the fingerprint leaves out earlier ones.
+    var fingerprintStart = Offset.zero
     var report = LogReport()
     var epochs = LeaderEpochs()
     private var producers = ProducerStates()
@@ -70,6 +72,7 @@ package struct LogCheck {
         }
         if !isBrokerRunning, only == nil { try checkSwap() }
         computeCountsAfterDamage()
+        if let first = segments.firstIndex(where: { $0.base == fingerprintStart }) { segments.removeFirst(first) }
         if only == nil { report.fingerprint = LogFingerprint(segments, end: report.end, lastChecksum: lastChecksum) }
         return report
     }
