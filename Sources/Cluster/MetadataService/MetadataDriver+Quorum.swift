@@ -298,7 +298,8 @@ extension MetadataDriver {
         let loader = loader
         let checkpoint = callbacks.checkpoint
         enqueueDiskJob("truncation") { () throws(StorageError) in
-            _ = try log.truncate(to: offset)
+            _ = try log.truncate(to: offset, saveCheckpoints: checkpoint)
+            try log.saveEpochsWithRecords()
             try checkpoint()
             return try loader.reload(log)
         }
@@ -327,7 +328,7 @@ extension MetadataDriver {
         let checkpoint = callbacks.checkpoint
         enqueueDiskJob("snapshot") { () throws(StorageError) in
             try store.finishTransfer(of: id)
-            try log.truncateFully(startingAt: id.end)
+            try log.truncateFully(startingAt: id.end, saveCheckpoints: checkpoint)
             try checkpoint()
             try store.removeSnapshots(below: id.end)
             return try loader.reload(log)

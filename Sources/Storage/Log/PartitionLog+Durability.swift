@@ -215,7 +215,11 @@ extension PartitionLog {
         let (tail, producers) = writer.withLock { ($0.tail, $0.producers) }
         if durability.withLock({ $0.closedAt }) != tail.endOffset {
             try view.active.writeIndexes(endingWith: tail.nextTimeEntry())
-            if tail.endOffset > .zero { writer.withLock { $0.pendingSnapshots.append((tail.endOffset, producers)) } }
+            writer.withLock { writer in
+                // A `SyncBatch` can rename a file only once.
+                writer.pendingSnapshots.removeAll { $0.offset == tail.endOffset }
+                if tail.endOffset > .zero { writer.pendingSnapshots.append((tail.endOffset, producers)) }
+            }
             _ = try writeSnapshots(fileSystem)
         }
         try writeEpochs(fileSystem)

@@ -27,6 +27,14 @@ extension PartitionLog {
         readers.withLock { _ = $0.epochs.truncate(to: $0.published.end) }
     }
 
+    /// Like `removeEmptyEpochs`, but durably. Startup checks even the unsynced batches of the metadata log against the
+    /// file, so it must not list a truncated epoch when the next batches arrive.
+    package func saveEpochsWithRecords() throws(StorageError) {
+        removeEmptyEpochs()
+        guard durability.withLock({ $0.writtenEpochs }) != nil else { return }
+        _ = try withMaintenanceLock { () throws(StorageError) in try writeEpochs(fileSystem) }
+    }
+
     /// Rebuilds the epochs from all batch headers if a batch at either end of an epoch contradicts them. Returns whether
     /// it did. Blocks on disk I/O until the first call has succeeded.
     @discardableResult

@@ -81,6 +81,7 @@ extension PartitionLog {
         for entry in try fileSystem.storage.entries(directory).reversed() where SegmentFiles.parse(entry.name) != nil {
             try fileSystem.storage.remove(directory + "/" + entry.name)
         }
+        try fileSystem.storage.removeIfPresent(directory + "/" + LeaderEpochs.fileName)
         try fileSystem.storage.syncDirectory(directory)
         guard view.hasRemoteRecords || configuration.remoteId != nil else { return }
         try fileSystem.storage.removeIfPresent(directory + "/" + TieringMarkerFiles.localStartName)

@@ -195,7 +195,8 @@ package struct MetadataLoader: Sendable {
     private func openLog(
         start: Offset?, snapshot: Offset, checkpointed: Offset, maxEpoch: LeaderEpoch
     ) throws(StorageError) -> PartitionLog {
-        let recoveryPoint = replay.voters.latest.voters.count > 1 ? checkpointed : max(checkpointed, snapshot)
+        let isOnlyVoter = replay.voters.latest.voters.map(\.key.id) == [identity.nodeId]
+        let recoveryPoint = isOnlyVoter ? max(checkpointed, snapshot) : checkpointed
         if start == nil, checkpointed > snapshot {
             throw .malformed(
                 path: store.directory,
@@ -222,7 +223,14 @@ package struct MetadataLoader: Sendable {
             partition: MetadataStore.partition, directory: store.directory, fileSystem: directory.fileSystem,
             configuration: settings, isClean: directory.isClean, recoveryPoint: recoveryPoint)
         let log = try loader.load(startOffset: start == nil ? snapshot : .zero)
-        try log.confirmEpochs()
+        do throws(StorageError) {
+            try log.confirmEpochs()
+            // A crash may have interrupted a truncation.
+            try log.saveEpochsWithRecords()
+        } catch {
+            // The next sync writes the epochs.
+            guard error.isOutOfResources else { throw error }
+        }
         return log
     }
 

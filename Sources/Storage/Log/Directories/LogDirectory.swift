@@ -388,9 +388,10 @@ package final class LogDirectory: Sendable {
                 written.version = version
             }
             let extra = metadataLog.map { "\($0.partition.topic) \($0.partition.partition) \($0.recoveryPoint)\n" }
+            // After a follower has skipped ahead, its new end beside its old start would look like a loss.
+            try written.startOffsets.write(extra: "", in: path, fileSystem: fileSystem)
             try written.recoveryPoints.write(extra: extra ?? "", in: path, fileSystem: fileSystem)
             try written.highWatermarks.write(extra: "", in: path, fileSystem: fileSystem)
-            try written.startOffsets.write(extra: "", in: path, fileSystem: fileSystem)
             if isJumpOver {
                 try fileSystem.storage.remove(path + "/" + LogDirectory.trustedTimeName)
                 written.hasTrustedTimeFile = false

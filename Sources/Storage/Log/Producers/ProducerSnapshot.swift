@@ -90,8 +90,9 @@ package enum ProducerSnapshot {
         _ states: ProducerStates, at offset: Offset, to directory: String, fileSystem: any FileSystem
     ) throws(StorageError) {
         let path = directory + "/" + SegmentFiles.name(offset, kind: .producerSnapshot)
-        let file = try fileSystem.storage.open(path, mode: .replace)
+        let file = try fileSystem.storage.open(path + CheckpointFile.temporarySuffix, mode: .replace)
         try file.storage.write([encode(states)], at: 0)
         try file.storage.sync()
+        try fileSystem.storage.rename(path + CheckpointFile.temporarySuffix, to: path)
     }
 }
