@@ -132,14 +132,40 @@ extension LogCheck {
                     """
             )
         }
-        let markers = Set(batches.starts.filter(\.header.isControl).map(\.header.lastOffset))
-        let isDamaged = report.findings.contains {
-            $0.damage != nil && $0.path.hasSuffix(SegmentFiles.name(base, kind: .log))
+        guard
+            !report.findings.contains(where: {
+                $0.damage != nil && $0.path.hasSuffix(SegmentFiles.name(base, kind: .log))
+            })
+        else { return }
+        let replayed = Dictionary(batches.aborted.map { ($0.lastOffset, $0) }) { first, _ in first }
+        for (number, entry) in entries.enumerated() {
+            guard
+                let text = problem(
+                    with: entry, marker: batches.markers[entry.lastOffset], replayed: replayed[entry.lastOffset])
+            else { continue }
+            return addFinding(
+                kind, base: base, file: .transactionIndex, at: number * TransactionIndex.entrySize, text: text)
         }
-        guard !isDamaged, let stray = entries.firstIndex(where: { !markers.contains($0.lastOffset) }) else { return }
-        addFinding(
-            kind, base: base, file: .transactionIndex, at: stray * TransactionIndex.entrySize,
-            text: "there is no transaction marker at offset \(entries[stray].lastOffset)")
+    }
+
+    /// Compares an index entry with its marker, and with the transaction as the remaining batches show it. The entry's
+    /// offsets may be lower, because retention and compaction remove batches.
+    private func problem(with entry: AbortedTransaction, marker: ScannedMarker?, replayed: AbortedTransaction?)
+        -> String?
+    {
+        guard let marker, marker.producerId == entry.producerId else {
+            return "producer \(entry.producerId) has no transaction marker at offset \(entry.lastOffset)"
+        }
+        let wrong = "the transaction aborted at offset \(entry.lastOffset) has wrong offsets"
+        guard entry.firstOffset > marker.previous, entry.lastStableOffset <= entry.lastOffset + 1 else { return wrong }
+        guard let replayed else { return nil }
+        // A transaction seems to start earlier if its predecessor's marker is lost.
+        let lost = report.gaps + report.findings.compactMap(\.damage?.offsets)
+        func isTooHigh(_ listed: Offset, for found: Offset) -> Bool {
+            listed > found && !lost.contains { $0.overlaps(found..<entry.lastOffset + 1) }
+        }
+        return isTooHigh(entry.firstOffset, for: replayed.firstOffset)
+            || isTooHigh(entry.lastStableOffset, for: replayed.lastStableOffset) ? wrong : nil
     }
 
     mutating func checkSnapshot(_ offset: Offset) throws(StorageError) {

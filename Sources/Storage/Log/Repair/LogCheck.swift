@@ -22,6 +22,8 @@ package struct LogCheck {
     var report = LogReport()
     var epochs = LeaderEpochs()
     private var producers = ProducerStates()
+    /// By producer ID.
+    private var lastMarkers: [Int64: Offset] = [:]
     private var reportedEpochs: Set<LeaderEpoch> = []
     private var segments: [(base: Offset, size: Int)] = []
     private var lastChecksum: UInt32 = 0
@@ -31,6 +33,13 @@ package struct LogCheck {
         var starts: [(position: Int, header: BatchHeader)] = []
         /// Transactions whose abort marker is in the segment.
         var aborted: [AbortedTransaction] = []
+        var markers: [Offset: ScannedMarker] = [:]
+    }
+
+    struct ScannedMarker {
+        var producerId: Int64
+        /// The offset of the producer's previous marker, or `.none`.
+        var previous: Offset
     }
 
     /// `isBrokerRunning` means that a broker is using the log directory, and `isClean` that the last run shut down
@@ -149,6 +158,10 @@ package struct LogCheck {
         report.end = header.nextOffset
         lastChecksum = header.crc
         found.starts.append((position, header))
+        if header.isControl {
+            let previous = lastMarkers.updateValue(header.lastOffset, forKey: header.producerId)
+            found.markers[header.lastOffset] = ScannedMarker(producerId: header.producerId, previous: previous ?? .none)
+        }
         if let aborted = producers.record(batch, isReplay: true) { found.aborted.append(aborted) }
         if header.baseOffset < report.epochsEnd, let known = epochs.epoch(at: header.baseOffset),
             known != header.leaderEpoch, reportedEpochs.insert(header.leaderEpoch).inserted

@@ -186,6 +186,30 @@ import Testing
         #expect(again.epochs.entries.map(\.start) == [.zero])
     }
 
+    @Test func `a readable epoch checkpoint that contradicts the batches is rebuilt`() throws {
+        let expected = try write().epochs
+        var wrong = expected
+        wrong.begin(LeaderEpoch(4), at: Offset(20))
+        try wrong.write(to: directory, fileSystem: files)
+        #expect(try check().findings.map(\.kind) == [.leaderEpochs])
+        try repair(nil)
+        #expect(try LeaderEpochs(reading: directory, fileSystem: files) == expected)
+        try expectOpens(Array(0..<40), end: Offset(40))
+    }
+
+    @Test func `a time index that lost its last entries is reported, and expires nothing early`() throws {
+        let first = try write().view.segments[0]
+        let newest = try first.largestTimestamp()
+        try files.open(first.path(.timeIndex), mode: .update).truncate(to: TimeIndex.entrySize)
+        #expect(try check().findings.map(\.kind) == [.timeIndex])
+        var expiring = configuration()
+        expiring.retentionMilliseconds = 0
+        let log = try openLog(directory, expiring).log
+        #expect(try log.expiry(now: newest, highWatermark: log.endOffset) == nil)
+        let later = Timestamp(milliseconds: newest.milliseconds + 1)
+        #expect(try log.expiry(now: later, highWatermark: log.endOffset)?.startOffset == log.view.segments[1].base)
+    }
+
     /// Simulates a killed process: epoch 1 wrote past the recovery point and is recorded only in its batches.
     private func writeUntilKilled() throws {
         _ = try write()
