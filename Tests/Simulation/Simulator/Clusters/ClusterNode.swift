@@ -1,6 +1,7 @@
 // A node of the cluster scenario and its faults: graceful shutdown, crash, power loss, disk replacement, pauses,
 // slowness, and a full or failing disk. A stopped node restarts automatically.
 
+import ReplicaManagement
 import Partitions
 import Log
 import Basics
@@ -241,7 +242,8 @@ final class ClusterNode {
             || (epoch >= 0 && newest.brokers[id]?.epoch == epoch && newest.brokers[id]?.isFenced == false
                 && newest.topics.values.allSatisfy { topic in
                     topic.partitions.values.allSatisfy { !$0.replicas.contains(id) || $0.inSync.contains(id) }
-                })
+                }
+                && hasVerifiedLogs)
         if isBack {
             isUnclean = false
             mayHaveLostData = false
@@ -250,12 +252,26 @@ final class ClusterNode {
         }
     }
 
+    /// An elected replica is in the ISR even while it still compares its log with the others.
+    private var hasVerifiedLogs: Bool {
+        guard let broker = machine.broker else { return false }
+        return broker.partitions.allSatisfy { broker.replicas.local.recovery.report(on: $0).condition == .intact }
+    }
+
     // MARK: Replicas
 
     /// Whether no injected fault keeps the log of `replica` from being complete and readable.
     func canRead(_ replica: Partition) -> Bool {
-        if let activeFault, activeFault.isLasting, activeFault.directory == replica.directory.path { return false }
-        return !incompleteLogs.contains(replica.id) && !replica.directory.isOffline && !replica.log.needsTruncationRetry
+        !incompleteLogs.contains(replica.id) && !replica.directory.isOffline && !replica.log.needsTruncationRetry
+    }
+
+    /// The node has not yet had a second to compare its derived files with the batches, which it does in the background.
+    var isCheckingFiles: Bool {
+        !damagedFiles.isEmpty && simulator.now < max(disturbedAt, machine.disk.faults.hang?.until ?? 0) + 1_000_000_000
+    }
+
+    func hasDamagedEpochs(of partition: TopicPartition) -> Bool {
+        damagedFiles.contains { $0.partition == partition && $0.path.hasSuffix(LeaderEpochs.fileName) }
     }
 
     func hasDamagedSegment(of partition: TopicPartition) -> Bool {

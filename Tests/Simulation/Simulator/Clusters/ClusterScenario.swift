@@ -138,6 +138,7 @@ final class ClusterScenario {
         if node.hasDamagedSegment(of: partition), line.contains("the log is damaged") {
             return oracle.exempt(.damagedBatch)
         }
+        if node.hasDamagedEpochs(of: partition), line.contains("leader epoch") { return oracle.exempt(.ambiguousEpoch) }
         guard !node.incompleteLogs.contains(partition), !oracle.deleted.contains(partition.topic) else { return }
         oracle.recordViolation("C10 \(node.plan.name) has lost nothing, but logs: \(line.dropLast())")
     }

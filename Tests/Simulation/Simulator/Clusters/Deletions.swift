@@ -25,7 +25,7 @@ final class Deletions {
     /// Raises a requested log start offset by the records that retention may have deleted.
     var includingExpired: (TopicPartition, _ requested: Int64) -> Int64 = { $1 }
     /// The log start offsets of successful responses.
-    var confirmedEnds: [TopicPartition: Offset] = [:]
+    private(set) var confirmedEnds: [TopicPartition: Offset] = [:]
 
     init(_ simulator: Simulator) { self.simulator = simulator }
 
@@ -46,6 +46,11 @@ final class Deletions {
     func recordResponse(_ partition: TopicPartition, start: Offset?) {
         if start.map({ isEverywhere(partition, $0) }) != true { partial.insert(partition) }
         if let start { confirmedEnds[partition] = max(confirmedEnds[partition] ?? .zero, start) }
+    }
+
+    func forgetConfirmations() {
+        partial.formUnion(confirmedEnds.keys)
+        confirmedEnds = [:]
     }
 
     /// The highest valid log start offset now.

@@ -98,6 +98,8 @@ extension SimulatedCluster {
         let file = StoredFile(damage.path)
         damage.apply(to: node.machine, random: random)
         node.damagedFiles.append(file)
+        // Deleted records may be readable again (storage-format.md#unreadable-checkpoints).
+        if file.role == "log-start-offset-checkpoint" { oracle.deletions.forgetConfirmations() }
         guard let partition = file.partition, !file.isMetadata else {
             if !file.isDerived { loseMetadata(of: node) }
             return

@@ -181,7 +181,11 @@ final class SimulatedCluster {
     /// Records a violation, unless the manual says that a damaged file needs an operator.
     private func reportOutage(_ problem: String) {
         for node in nodes where node.hasChangedFiles {
-            guard let file = node.damagedFiles.last, !file.isDerived else { continue }
+            guard let file = node.damagedFiles.last else { continue }
+            if file.role == "metadata " + LeaderEpochs.fileName, problem.contains("unexpected leader epoch") {
+                return oracle.exempt(.ambiguousEpoch)
+            }
+            guard !file.isDerived else { continue }
             guard let id = file.partition, !file.isMetadata else { return oracle.exempt(.damagedNodeFile) }
             let state = newest?.topic(named: id.topic)?.partitions[id.partition]
             let isQuarantined = node.machine.broker?.partitions.contains { $0.id == id } == false

@@ -76,13 +76,15 @@ final class ContentOracle {
         guard let image = cluster.newest else { return }
         if image.endOffset != rulesOffset { updateRules(image) }
         // An audit needs the records that only other replicas have so far.
-        let current = cluster.nodes.flatMap(read)
+        let current = cluster.nodes.flatMap { node in node.machine.disk.faults.suspended { read(node) } }
         let checksExpiry = nextExpiryCheck <= now
         if checksExpiry { nextExpiryCheck = now + 250_000_000 }
         for replica in current {
             checkStart(of: replica, image: image)
             if checksExpiry { checkExpiry(of: replica) }
-            if all || replica.copy.hasChanged { audit(replica) }
+            if all || replica.copy.hasChanged, !replica.node.isCheckingFiles {
+                replica.node.machine.disk.faults.suspended { audit(replica) }
+            }
         }
     }
 
@@ -154,6 +156,7 @@ final class ContentOracle {
 
     private func handle(_ error: any Error, of replica: Replica) {
         if replica.node.hasDamagedSegment(of: replica.partition.id) { return oracle.exempt(.damagedBatch) }
+        if replica.node.hasDamagedEpochs(of: replica.partition.id) { return oracle.exempt(.ambiguousEpoch) }
         // The replica is being deleted or moved.
         if case LogReadError.storage(.closed) = error { return }
         if case StorageError.closed = error { return }
@@ -163,7 +166,7 @@ final class ContentOracle {
     // MARK: Rules
 
     private func checkMetadataLog(_ log: PartitionLog, of node: ClusterNode) {
-        guard metadataLogs[node.plan.id] !== log, node.activeFault == nil else { return }
+        guard metadataLogs[node.plan.id] !== log else { return }
         metadataLogs[node.plan.id] = log
         let copy = LogCopy(log)
         do {
@@ -181,10 +184,15 @@ final class ContentOracle {
 
     private func audit(_ replica: Replica) {
         replica.copy.hasChanged = false
-        if let problem = replica.copy.epochProblem(from: replica.copy.view.localStartOffset) {
+        let audit = ReplicaAudit(replica.copy, of: replica.partition, history: replica.history)
+        let start = replica.copy.view.localStartOffset
+        if let problem = replica.copy.epochProblem(from: start) ?? audit.epochProblem {
+            let isAmbiguous = replica.copy.epochConflicts(from: start).count <= 1
+            if isAmbiguous, replica.node.hasDamagedEpochs(of: replica.partition.id) {
+                return oracle.exempt(.ambiguousEpoch)
+            }
             return report(problem, of: replica)
         }
-        let audit = ReplicaAudit(replica.copy, of: replica.partition, history: replica.history)
         if let (record, removed) = audit.orphan {
             guard replica.received.contains(removed.offset) else { return oracle.exempt(.expiredTombstone) }
             return report("C3 keeps \(record), but not \(removed)", of: replica)
@@ -211,7 +219,9 @@ final class ContentOracle {
             let state = image.topics[replica.partition.topicId]?.partitions[id.partition]
         else { return }
         let nodeId = NodeId(node.plan.id)
-        if node.mayHaveLostData || !state.replicas.contains(nodeId) { replica.deletedEnd = .zero }
+        if node.mayHaveLostData || replica.deletedEnd > deletedEnd || !state.replicas.contains(nodeId) {
+            replica.deletedEnd = .zero
+        }
         if state.inSync.contains(nodeId), image.brokers[nodeId]?.epoch == node.machine.broker?.brokerEpoch {
             replica.deletedEnd = deletedEnd
         }
@@ -231,7 +241,7 @@ final class ContentOracle {
             now - max(since, replica.node.lastDisturbance(of: replica.partition)) > ContentOracle.gracePeriod
         else { return }
         report(
-            "C4 keeps the expired segment at \(segment.base), with time \((try? segment.largestTimestamp()) ?? .none)",
+            "C4 keeps the expired segment at \(segment.base)",
             of: replica)
     }
 

@@ -65,12 +65,15 @@ final class LogCopy {
         return !current.segments.starts(with: view.segments.drop { $0.base < first }, by: ===)
     }
 
-    /// Describes a batch at or after `start` that contradicts the log's leader epochs, or returns nil.
-    func epochProblem(from start: Offset) -> String? {
+    /// The batches at or after `start` that contradict the log's leader epochs.
+    func epochConflicts(from start: Offset) -> [BatchHeader] {
         let epochs = log.epochs
-        let wrong = headers.first { $0.nextOffset > start && epochs.epoch(at: $0.lastOffset) != $0.leaderEpoch }
-        return wrong.map { header in
-            let entries = epochs.entries.map { "\($0.epoch)@\($0.start)" }
+        return headers.filter { $0.nextOffset > start && epochs.epoch(at: $0.lastOffset) != $0.leaderEpoch }
+    }
+
+    func epochProblem(from start: Offset) -> String? {
+        epochConflicts(from: start).first.map { header in
+            let entries = log.epochs.entries.map { "\($0.epoch)@\($0.start)" }
             return "C5 has epoch \(header.leaderEpoch) at \(header.lastOffset), but lists the epochs \(entries)"
         }
     }

@@ -23,10 +23,10 @@ struct ReplicaAudit {
         absent = entries.filter { !stored.contains($0.record.offset) }
     }
 
-    /// Describes the first violated rule, except for `orphan`.
+    /// Describes the first violated rule, except for `orphan` and `epochProblem`.
     func problem(random: RandomStream) throws(StorageError) -> String? {
         if let lost = absent.first(where: { !history.mayCompactAway($0) }) { return "C2 lacks \(lost.record)" }
-        if let problem = compactionProblem ?? epochProblem { return problem }
+        if let problem = compactionProblem { return problem }
         if let problem = try abortProblem() { return problem }
         return try timestampProblem(random)
     }
@@ -60,7 +60,7 @@ struct ReplicaAudit {
     }
 
     /// A leader must know the epochs of removed records too, or a follower that has them may keep a diverged end.
-    private var epochProblem: String? {
+    var epochProblem: String? {
         let epochs = log.epochs
         let wrong = absent.first { entry in
             epochs.epoch(at: entry.record.offset) ?? entry.record.epoch != entry.record.epoch

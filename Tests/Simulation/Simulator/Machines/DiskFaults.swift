@@ -70,6 +70,13 @@ final class DiskFaults {
         if !volume.isHealthy { volumes.append(volume) }
     }
 
+    /// Runs `body`, with which an oracle reads files, as if the disk had no faults.
+    func suspended<Result>(_ body: () -> Result) -> Result {
+        let active = exchange(&volumes, with: [])
+        defer { volumes = active }
+        return body()
+    }
+
     /// Clears all volume faults.
     func repair() { volumes = [] }
 

@@ -4,6 +4,9 @@
 // - T1: A committed transaction has all its records, with commit markers. An aborted one has no committed record.
 // - T4: Every transactional ID commits again after the faults.
 
+import Partitions
+import Log
+import Broker
 import Basics
 import Bytes
 import ClientCore
@@ -45,6 +48,15 @@ final class KeyedTransactions {
         }
     }
 
+    /// Whether a transaction may be open in `partition` that its coordinator has lost. The next producer's first batch can
+    /// then pass for a retry, so the guarantees table promises nothing (guarantees.md#transactions).
+    fileprivate func mayContinueLostTransaction(in partition: TopicPartition) -> Bool {
+        guard cluster.hasLostUnsyncedRecords else { return false }
+        let replicas = cluster.nodes.flatMap { $0.machine.broker?.partitions ?? [] }
+        guard let log = replicas.first(where: { $0.id == partition && $0.leader != nil })?.log else { return true }
+        return log.firstUnstableOffset.map { log.epochs.epoch(at: $0) != log.epochs.latest } ?? false
+    }
+
     func killProducers() { for writer in writers { writer?.crash() } }
 
     /// Lets a new producer commit one last transaction for each ID.
@@ -60,12 +72,13 @@ final class KeyedTransactions {
             guard let history = contents.history(of: partition) else { continue }
             let entries = history.entries(from: .zero, to: history.end)
             let stored = Dictionary(entries.map { ($0.record.value, $0) }) { first, _ in first }
-            let isComplete = Int64(entries.count) == history.end.rawValue
+            // Records or markers were deleted before any inspection.
+            guard Int64(entries.count) == history.end.rawValue else { continue }
             for transaction in ended {
                 for (target, value) in transaction.values where target == partition {
                     if let entry = stored[value] {
                         check(entry, isCommit: transaction.isCommit, in: partition)
-                    } else if transaction.isCommit, isComplete {
+                    } else if transaction.isCommit {
                         let text = String(decoding: value, as: UTF8.self)
                         cluster.oracle.recordViolation("T1 \(text) was committed, but never stored in \(partition)")
                     }
@@ -99,7 +112,9 @@ private final class KeyedWriter: TransactionalProcess {
         for index in 0..<chance.number(in: 1...4) {
             let partition = chance.pick(owner.cluster.administrator.partitions)
             let record = owner.source.next("\(name).\(count)/\(index)", for: partition)
-            if let value = record.value { transaction.values.append((partition, value.array)) }
+            if let value = record.value, !owner.mayContinueLostTransaction(in: partition) {
+                transaction.values.append((partition, value.array))
+            }
             producer.send(record, to: partition)
         }
         let pause = chance.number(in: 20...(chance.chance(5) ? 6000 : 500))
