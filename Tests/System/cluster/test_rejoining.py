@@ -125,7 +125,8 @@ def test_former_leader_rejoins_at_a_log_start_offset_inside_a_batch(start_broker
     fail_over_with_uncommitted([(None, "uncommitted")] * 3, former, successor)
     write_batch(successor, [(None, "new")] * 5)
     delete_records(successor, 3)
-    until(lambda: (successor.directory / "t-0" / "leader-epoch-checkpoint").read_text().endswith(" 3\n"))
+    # The second line counts the epochs.
+    until(lambda: (successor.directory / "t-0" / "leader-epoch-checkpoint").read_text().startswith("0\n1\n"))
     former.start()
     until(lambda: len(described([successor], "t")[0].isrs) == 2, 20)
 

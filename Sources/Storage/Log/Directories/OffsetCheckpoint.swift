@@ -2,7 +2,7 @@
 //
 //     0
 //     4
-//     :crc32c:AAAAAAAAAAAAAAAAnOkLUw 0 0     the checksum of all other lines
+//     @crc32c:AAAAAAAAAAAAAAAAnOkLUw 0 0     the checksum of all other lines
 //     orders 0 1234                          topic, partition, offset
 //     orders 1 77
 //     orders:81GDrX5ARUeXAvIvU88V0Q 0 0      the topic id for which the entries of `orders` were written
@@ -108,7 +108,7 @@ package struct OffsetCheckpoint: Hashable, Sendable {
 
     // MARK: Checksum
 
-    private static let checksumName = ":crc32c"
+    private static let checksumName = "@crc32c"
 
     /// The line between the first two lines of a file, `head`, and its other entries.
     static func checksumLine(head: ByteSlice, entries: [ByteSlice]) -> String {
