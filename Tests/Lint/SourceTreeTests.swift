@@ -41,7 +41,7 @@ import Testing
     /// The checks of the standard library and `#if DEBUG` are missing from the optimized builds that simulations use.
     @Test func `simulations run every assertion`() {
         for file in Tree.sources + Tree.swift("Tests/Simulation/Simulator")
-        where file.path != "Sources/Base/Basics/Assertions.swift" {
+        where !["Sources/Base/Basics/Assertions.swift", "Sources/Base/Basics/Coverage.swift"].contains(file.path) {
             let code = file.lines.filter { !$0.drop { $0 == " " }.hasPrefix("//") }
             for text in ["#if DEBUG", "assertionFailure(", "Swift.assert("] {
                 #expect(!code.contains { $0.contains(text) }, "\(file.path) has \(text): use assert or Assertions")

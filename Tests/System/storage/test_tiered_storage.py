@@ -272,7 +272,7 @@ def test_tiered_topics_survive_leader_and_disk_failures_on_three_nodes(make_node
 
     def local_start(node, topic="t"):
         file = node.directory / f"{topic}-0/local-start-offset"
-        return int(file.read_text()) if file.exists() else 0
+        return int(file.read_text().splitlines()[0]) if file.exists() else 0
     send(first, "t", range(600))
     send(first, "single", range(300))
     until(lambda: [local_start(node) for node in nodes[1:]] == [600, 600] and local_start(nodes[2], "single") == 300)

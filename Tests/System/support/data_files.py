@@ -334,6 +334,13 @@ def read_recovery_checkpoint(data):
 
 # Text files.
 
+def _without_checksum(data):
+    """Checks and removes the optional last line, `crc32c:N`."""
+    content, prefix, checksum = data.partition(b"crc32c:")
+    require(not prefix or checksum == b"%d\n" % crc32c(content), "checksum")
+    return content
+
+
 def _checkpoint_lines(data):
     version, count, *lines, rest = data.decode().split("\n")
     require(version == "0", "version")
@@ -343,6 +350,9 @@ def _checkpoint_lines(data):
 
 def read_offsets(data):
     """Returns a map from (topic, partition) to offset, skipping the lines that record topic IDs."""
+    if line := re.search(rb"^@crc32c:(\S+) 0 0\n", data, re.M):
+        checksum = int.from_bytes(base64.urlsafe_b64decode(line[1] + b"=="), "big")
+        require(checksum == crc32c(data[:line.start()] + data[line.end():]), "checksum")
     found = {}
     for line in _checkpoint_lines(data):
         topic, partition, offset = line.split(" ")
@@ -356,12 +366,12 @@ def read_offsets(data):
 
 def read_compaction_gaps(data):
     """Returns (start, exclusive end) of each gap."""
-    return [tuple(map(int, line.split(" "))) for line in _checkpoint_lines(data)]
+    return [tuple(map(int, line.split(" "))) for line in _checkpoint_lines(_without_checksum(data))]
 
 
 def read_inventory(data):
     """Returns a map from (topic, partition) to (broker epoch, start offset, end offset, digest)."""
-    entries = [line.split(" ") for line in _checkpoint_lines(data)]
+    entries = [line.split(" ") for line in _checkpoint_lines(_without_checksum(data))]
     return {(topic, int(partition)): tuple(map(int, rest)) for topic, partition, *rest in entries}
 
 

@@ -63,12 +63,14 @@ package enum CheckpointFile {
 
     private static let checksumPrefix = "crc32c:"
 
-    private static func checksumLine(of content: ByteSlice) -> String { "\(checksumPrefix)\(content.crc32c())\n" }
+    static func checksumLine(of content: ByteSlice) -> String { "\(checksumPrefix)\(content.crc32c())\n" }
 
-    private static func isIntact(_ content: ByteSlice) -> Bool {
+    /// Whether `content` ends with a complete line, and matches its checksum if it has one.
+    static func isIntact(_ content: ByteSlice) -> Bool {
         let bytes = content.array
         let newline = UInt8(ascii: "\n")
-        guard bytes.last == newline, let previous = bytes.dropLast().lastIndex(of: newline) else { return false }
+        guard bytes.last == newline else { return false }
+        guard let previous = bytes.dropLast().lastIndex(of: newline) else { return true }
         let lastLine = bytes[(previous + 1)...]
         return !lastLine.starts(with: checksumPrefix.utf8)
             || lastLine.elementsEqual(checksumLine(of: content.prefix(previous + 1)).utf8)

@@ -149,7 +149,8 @@ package struct LogLoader {
         var firstScannedBase: Offset?
         for (index, base) in files.logs.enumerated() {
             let next = index + 1 < files.logs.count ? files.logs[index + 1] : nil
-            let isTrusted = try isDurable(base, next: next, files: files)
+            let isDeleted = !isStartInvalid && next.map { $0 <= min(startOffset, recoveryPoint) } ?? false
+            let isTrusted = try isDeleted ? true : isDurable(base, next: next, files: files)
             if !isTrusted, producers == nil {
                 firstScannedBase = base
                 producers = try replayProducers(files.snapshots, segments: segments, end: base)
@@ -164,7 +165,12 @@ package struct LogLoader {
             if isTrusted { producers = nil }
             let mayResume = firstScannedBase == base && !isClean
             let checkpoint = mayResume ? try readRecoveryCheckpoint(from: base, in: files) : nil
-            let loaded = try loadSegment(base, next: next, isDurable: isTrusted, checkpoint: checkpoint, files: files)
+            let loaded =
+                if isTrusted, let next, isDeleted || files.indexed.contains(base) {
+                    try skipSegment(base, next: next, isIndexed: files.indexed.contains(base))
+                } else {
+                    try loadSegment(base, next: next, isDurable: isTrusted, checkpoint: checkpoint, files: files)
+                }
             segments.append(loaded.segment)
             tail = loaded.tail
             opening?.openedSegment()
@@ -353,20 +359,25 @@ package struct LogLoader {
         return (try? TransactionIndex.decode(content)) != nil
     }
 
+    /// Takes a sealed segment without reading it. One below the log start offset needs no indexes: it remains from an
+    /// interrupted deletion or an incremental copy, and the next retention check removes it.
+    private mutating func skipSegment(_ base: Offset, next: Offset, isIndexed: Bool) throws(StorageError)
+        -> LoadedSegment
+    {
+        let found = try fileSystem.storage.attributes(directory + "/" + SegmentFiles.name(base, kind: .log))
+        let segment = Segment(
+            sealedAt: found?.size ?? 0, base: base, in: LocalSegmentStore(directory: directory, fileSystem: fileSystem),
+            handles: handles)
+        if !isIndexed { try segment.discardIndexes() }
+        scannedEpochs = LeaderEpochs()
+        return LoadedSegment(segment: segment, tail: LogTail(at: next))
+    }
+
     private mutating func loadSegment(
         _ base: Offset, next: Offset?, isDurable: Bool, checkpoint: (state: RecoveryCheckpoint, fileSize: Int)?,
         files: PartitionFileListing
     ) throws(StorageError) -> LoadedSegment {
         let path = directory + "/" + SegmentFiles.name(base, kind: .log)
-        if isDurable, let next, files.indexed.contains(base) {
-            let found = try fileSystem.storage.attributes(path)
-            let segment = Segment(
-                sealedAt: found?.size ?? 0, base: base,
-                in: LocalSegmentStore(directory: directory, fileSystem: fileSystem),
-                handles: handles)
-            scannedEpochs = LeaderEpochs()
-            return LoadedSegment(segment: segment, tail: LogTail(at: next))
-        }
         if mustRewrite, !isDurable {
             for kind in SegmentFileKind.allCases where kind != .producerSnapshot {
                 discardWritebackError(base, kind: kind)

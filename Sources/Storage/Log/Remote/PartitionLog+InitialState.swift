@@ -19,16 +19,16 @@ enum TieringMarkerFiles {
     static let bucketCheckName = "bucket-unseen"
 
     static func write(localStart: Offset, in directory: String, fileSystem: any FileSystem) throws(StorageError) {
-        try CheckpointFile.replace(
-            localStartName, in: directory, with: ByteSlice(Array("\(localStart)\n".utf8)), fileSystem: fileSystem)
+        let line = "\(localStart)\n"
+        let text = line + CheckpointFile.checksumLine(of: ByteSlice(line.utf8))
+        try CheckpointFile.replace(localStartName, in: directory, with: ByteSlice(text.utf8), fileSystem: fileSystem)
     }
 
     /// Reads the local start offset. Returns zero if the file cannot be parsed, so that all segments are kept.
     static func localStart(in directory: String, fileSystem: any FileSystem) throws(StorageError) -> Offset {
-        let text =
-            try CheckpointFile.content(directory + "/" + localStartName, fileSystem: fileSystem)?.prefix(30).string
-            ?? ""
-        return Offset(Int64(text.prefix { $0.isNumber }) ?? 0)
+        let content = try CheckpointFile.content(directory + "/" + localStartName, fileSystem: fileSystem)?.prefix(64)
+        guard let content, CheckpointFile.isIntact(content) else { return .zero }
+        return Offset(Int64(content.string.prefix { $0.isNumber }) ?? 0)
     }
 
     static func requireBucketCheck(_ directory: String, fileSystem: any FileSystem) throws(StorageError) {

@@ -82,6 +82,10 @@ final class ClusterScenario {
             return history.maxStartOffset(requested: Offset(requested))?.rawValue
                 ?? oracle.deletions.committedEnd(partition)
         }
+        oracle.deletions.hasEligibleLeaders = { [cluster] partition in
+            let state = cluster.newest?.topic(named: partition.topic)?.partitions[partition.partition]
+            return state?.eligibleLeaders.isEmpty == false
+        }
         for node in nodes { node.machine.onLog = { [unowned self, unowned node] in checkReport($0, of: node) } }
     }
 

@@ -32,7 +32,10 @@ final class Machine {
     private var hasNewDirectory = false
     /// How far its wall clock is off, in milliseconds.
     var wallClockJump: Int64 = 0 {
-        didSet { lifetime.wallClockJump = wallClockJump }
+        didSet {
+            lifetime.wallClockJump = wallClockJump
+            disk.wallClockJump = wallClockJump
+        }
     }
     /// The monotonic clock at the start of the simulation, in nanoseconds. Takes effect at the next process start.
     var uptime: Int64 = 0

@@ -27,6 +27,8 @@ final class VirtualDisk: FileSystem, @unchecked Sendable {
     private var powerCuts = 0
     private var volumesWithUnreportedError: Set<String> = []
     let faults: DiskFaults
+    /// How far the machine's wall clock is off, in milliseconds.
+    var wallClockJump: Int64 = 0
     /// Told of each write and sync that succeeded.
     weak var observer: (any DiskObserver)?
 

@@ -12,13 +12,14 @@ final class Inode {
     private var pending: [Change] = []
     private var hasUnreportedError = false
     /// Wall-clock milliseconds of the last change.
-    fileprivate(set) var modified: Int64 = 0
+    fileprivate(set) var modified: Int64
     private let simulator: Simulator
     private var pressure: SeededRandom
 
     init(_ simulator: Simulator) {
         self.simulator = simulator
         pressure = SeededRandom(seed: simulator.seed)
+        modified = VirtualClock(simulator: simulator).wallClock.milliseconds
     }
 
     enum Change {
@@ -247,7 +248,9 @@ final class VirtualFile: File, @unchecked Sendable {
     }
 
     private func put(_ bytes: [UInt8], at position: Int) {
-        if !bytes.isEmpty { inode.change(.write(position: position, bytes: bytes)) }
+        guard !bytes.isEmpty else { return }
+        inode.change(.write(position: position, bytes: bytes))
+        inode.modified += disk.wallClockJump
     }
 
     func sync() throws(FileError) {

@@ -320,12 +320,14 @@ private final class FailingFile: File {
     }
 
     @Test func `retention keeps a segment that rolls during the check, despite older timestamps`() throws {
-        let log = try open()
-        log.configuration.retentionMilliseconds = 1000
+        let earlier = try open()
         let long = String(repeating: "x", count: 200)
         let now: Int64 = 1_000_000
-        _ = try log.append([try makeBatch([long], timestamp: 1)])
-        _ = try log.append([try makeBatch([long], timestamp: now)])
+        _ = try earlier.append([try makeBatch([long], timestamp: 1)])
+        _ = try earlier.append([try makeBatch([long], timestamp: now)])
+        try earlier.close()
+        let log = try open(isClean: true, recoveryPoint: earlier.endOffset)
+        log.configuration.retentionMilliseconds = 1000
         let appends = Mutex(1)
         // The check opens the time index of the first segment.
         failures.observe { operation in

@@ -135,6 +135,27 @@ import Testing
             "the topics are not known yet")
     }
 
+    @Test func `no flipped bit or truncation changes an offset of a checkpoint`() throws {
+        let root = Directory()
+        let url = URL(fileURLWithPath: root.path + "/checkpoint")
+        let offsets = [
+            TopicPartition("t", 0): Offset(1234), TopicPartition("t", 1): Offset(7), TopicPartition("t", 2): Offset(99),
+        ]
+        try OffsetCheckpoint(offsets).write(to: "checkpoint", in: root.path, fileSystem: RealFileSystem())
+        let whole = try Data(contentsOf: url)
+        let flipped = (0..<whole.count * 8).map { bit in
+            var content = whole
+            content[bit / 8] ^= 1 << UInt8(bit % 8)
+            return content
+        }
+        for content in flipped + whole.indices.map({ whole.prefix($0) }) {
+            try content.write(to: url)
+            guard let read = try? OffsetCheckpoint(reading: url.path, fileSystem: RealFileSystem()) else { continue }
+            #expect(
+                read.offsets.filter { $0.key.topic == "t" } == offsets, "\(String(decoding: content, as: UTF8.self))")
+        }
+    }
+
     @Test func `topic IDs fit Kafka's checkpoint format and are optional`() throws {
         let root = Directory()
         let path = root.path + "/checkpoint"
@@ -143,7 +164,8 @@ import Testing
             [TopicPartition("orders", 1): Offset(77), TopicPartition("orders", 0): Offset(1234)],
             topicIds: ["orders": id, "bills": .metadataTopic])
         try written.write(to: "checkpoint", in: root.path, fileSystem: RealFileSystem())
-        let text = "0\n3\norders 0 1234\norders 1 77\norders:81GDrX5ARUeXAvIvU88V0Q 0 0\n"
+        let text =
+            "0\n4\n@crc32c:AAAAAAAAAAAAAAAAHLJFPw 0 0\norders 0 1234\norders 1 77\norders:81GDrX5ARUeXAvIvU88V0Q 0 0\n"
         #expect(try String(contentsOfFile: path, encoding: .utf8) == text)
         #expect(try OffsetCheckpoint(reading: path, fileSystem: RealFileSystem()) == written)
         try Data("0\n1\norders 0 12\n".utf8).write(to: URL(fileURLWithPath: path))

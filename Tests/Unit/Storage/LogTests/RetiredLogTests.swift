@@ -65,7 +65,14 @@ import Testing
                 }
             }
         ),
-        ("look for a time", { _ = try $0.firstOffset(atOrAfter: Timestamp(milliseconds: 8), limit: $0.endOffset) }),
+        (
+            "look for a time",
+            { log in
+                for time: Int64 in 0...8 {
+                    _ = try log.firstOffset(atOrAfter: Timestamp(milliseconds: time), limit: log.endOffset)
+                }
+            }
+        ),
     ]
 
     @Test(arguments: operations.indices)

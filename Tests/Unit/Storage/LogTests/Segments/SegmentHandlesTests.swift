@@ -110,8 +110,8 @@ private final class OpenHookFileSystem: FileSystem {
         for number in 0..<10 { _ = try log.append([try makeBatch(["value \(number)"], timestamp: Int64(number))]) }
         try log.sync()
         _ = try log.view.segments[8].file()
-        // The search visits the segments in order. Delete the first ones while it opens one of them.
-        files.setHook(opening: log.view.segments[0].path(.timeIndex)) {
+        // Delete the first segments while the search opens the one with the timestamp.
+        files.setHook(opening: log.view.segments[2].path(.timeIndex)) {
             log.advanceStart(to: Offset(5))
             _ = try? log.removeBelowStart()
         }
