@@ -155,6 +155,8 @@ final class RequestAttempt<Request: RequestMessage> {
     private let destination: Destination
     private let deadline: Instant
     private let completion: ResultHandler<Request.Response>
+    /// Doubles with each unanswered attempt, so that a broker that is merely slow gets enough time in the end.
+    private var timeoutFactor = 1
     private var lastError: ChannelError?
     private var backoff = Backoff()
     /// If false, a request that may have reached a broker is never resent.
@@ -216,6 +218,7 @@ final class RequestAttempt<Request: RequestMessage> {
                 case .failure(let error)
                 where error.isRetriable && isRepeatable && !client.isPermanentFailure(error, for: destination):
                     lastError = error
+                    if case .timedOut(_, Request.apiKey) = error { timeoutFactor = min(timeoutFactor * 2, 64) }
                     start()
                 case .failure(let error): completion(.failure(.channel(error)))
                 }
@@ -229,8 +232,8 @@ final class RequestAttempt<Request: RequestMessage> {
         let maxTimeout = min(deadline - now, client.settings.requestTimeout)
         guard destination == .any, isRepeatable, channel.pendingCount == 0 else { return maxTimeout }
         // The connection attempt continues in the background and is used as soon as it is ready.
-        return min(
-            maxTimeout, channel.state == .ready ? client.settings.failoverTimeout : client.settings.connectionTimeout)
+        let short = channel.state == .ready ? client.settings.failoverTimeout : client.settings.connectionTimeout
+        return min(maxTimeout, short * timeoutFactor)
     }
 
     private func retryDelay() -> Duration {
