@@ -4,7 +4,7 @@ enum ClusterFault: CaseIterable {
     // The network
     case isolate, cutLink, slowNetwork, breakConnections, bucketOutage
     // Processes
-    case freeze, freezeLoop, slowPool, stop, stopAll, rollingRestart, kill, killClient, longOutage
+    case freeze, freezeLoop, slowPool, stop, stopAll, rollingRestart, kill, killClient, idleProducers, longOutage
     case powerLoss, blackout, totalPowerLoss, crashInFileOperation
     // Clocks
     case clockJump, timeLeap
@@ -13,7 +13,8 @@ enum ClusterFault: CaseIterable {
 
     /// Faults whose effects only `ClusterScenario` can judge.
     static let needingContentOracle: Set<ClusterFault> = [
-        .bucketOutage, .longOutage, .totalPowerLoss, .crashInFileOperation, .timeLeap, .hungDirectory, .damagedFile,
+        .bucketOutage, .idleProducers, .longOutage, .totalPowerLoss, .crashInFileOperation, .timeLeap, .hungDirectory,
+        .damagedFile,
     ]
 
     /// A fault with many variants is drawn more often, and one that takes long less often.
@@ -22,7 +23,7 @@ enum ClusterFault: CaseIterable {
         case .crashInFileOperation, .damagedFile: 16
         case .totalPowerLoss: 10
         case .isolate, .cutLink, .freeze, .stop, .kill, .powerLoss, .failingDisk, .lostSegments: 4
-        case .longOutage, .rollingRestart: 1
+        case .rollingRestart: 1
         default: 2
         }
     }
@@ -35,7 +36,8 @@ enum AdminAction: CaseIterable {
 
     var weight: Int {
         switch self {
-        case .deleteRecords, .reassign, .moveDirectory: 3
+        case .deleteRecords: 5
+        case .reassign, .moveDirectory: 3
         case .changeCleanup, .changeMinInSync, .removeVoter: 2
         default: 1
         }

@@ -270,6 +270,12 @@ final class ClusterNode {
         !damagedFiles.isEmpty && simulator.now < max(disturbedAt, machine.disk.faults.hang?.until ?? 0) + 1_000_000_000
     }
 
+    /// The checkpointed log start offset, or nil if there is none or the disk fails.
+    func storedStartOffset(of replica: Partition) -> Offset? {
+        let path = replica.directory.path + "/log-start-offset-checkpoint"
+        return (try? OffsetCheckpoint(reading: path, fileSystem: machine.disk))?.offsets[replica.id]
+    }
+
     func hasDamagedEpochs(of partition: TopicPartition) -> Bool {
         damagedFiles.contains { $0.partition == partition && $0.path.hasSuffix(LeaderEpochs.fileName) }
     }

@@ -13,6 +13,7 @@ extension ClusterScenario {
     func finish() {
         simulator.addTrace("the faults stop")
         topicRecreator?.isEnding = true
+        cluster.producersIdleUntil = 0
         guard cluster.recover() else { return }
         for phase in [endProducers, readEverything, compareReplicas, settleGroup, endTransactions, restartTwice]
         where !oracle.isOver {

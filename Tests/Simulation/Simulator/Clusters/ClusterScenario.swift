@@ -82,10 +82,6 @@ final class ClusterScenario {
             return history.maxStartOffset(requested: Offset(requested))?.rawValue
                 ?? oracle.deletions.committedEnd(partition)
         }
-        oracle.deletions.hasEligibleLeaders = { [cluster] partition in
-            let state = cluster.newest?.topic(named: partition.topic)?.partitions[partition.partition]
-            return state?.eligibleLeaders.isEmpty == false
-        }
         for node in nodes { node.machine.onLog = { [unowned self, unowned node] in checkReport($0, of: node) } }
     }
 
@@ -117,7 +113,11 @@ final class ClusterScenario {
         guard cluster.step(seconds: 40, until: { !self.administrator.partitions.isEmpty }) else {
             return oracle.recordViolation("no topic was made")
         }
-        for producer in producers { producer.start { [administrator] in administrator.partitions } }
+        for producer in producers {
+            producer.start { [cluster] in
+                cluster.simulator.now < cluster.producersIdleUntil ? [] : cluster.administrator.partitions
+            }
+        }
         group?.open()
         topicRecreator?.start()
         transactions?.start()

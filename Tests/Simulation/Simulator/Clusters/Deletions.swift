@@ -24,8 +24,6 @@ final class Deletions {
     var source: Deletions?
     /// Raises a requested log start offset by the records that retention may have deleted.
     var includingExpired: (TopicPartition, _ requested: Int64) -> Int64 = { $1 }
-    /// Whether a replica outside the ISR may be elected. A deletion does not wait for it (guarantees.md#limits).
-    var hasEligibleLeaders: (TopicPartition) -> Bool = { _ in false }
     /// The log start offsets of successful responses.
     private(set) var confirmedEnds: [TopicPartition: Offset] = [:]
 
@@ -47,7 +45,7 @@ final class Deletions {
     /// Records a request's outcome. `start` is the log start offset in the response, if one arrived.
     func recordResponse(_ partition: TopicPartition, start: Offset?) {
         if start.map({ isEverywhere(partition, $0) }) != true { partial.insert(partition) }
-        if let start, !hasEligibleLeaders(partition) {
+        if let start {
             confirmedEnds[partition] = max(confirmedEnds[partition] ?? .zero, start)
         }
     }

@@ -3,6 +3,7 @@
 
 enum Exemption: String {
     case expiredTombstone = "a replica missed a tombstone or marker that has expired (guarantees.md#limits)"
+    case missedDeletion = "a replica that was down during DeleteRecords is elected (guarantees.md#limits)"
     case damagedBatch = "a replica with a damaged batch stays in sync (recovery.md#unblock-replication)"
     case ambiguousEpoch =
         "a damaged epoch checkpoint contradicts at most one batch (storage-format.md#corruption-detection-at-runtime)"

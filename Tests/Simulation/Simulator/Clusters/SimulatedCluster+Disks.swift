@@ -104,7 +104,8 @@ extension SimulatedCluster {
             if !file.isDerived { loseMetadata(of: node) }
             return
         }
-        if !file.isDerived { node.incompleteLogs.insert(partition) }
+        // Without its local start offset, a tiered log seems to have lost its first segments (recovery.md#limits).
+        if !file.isDerived || file.role == "local-start-offset" { node.incompleteLogs.insert(partition) }
         // The broker believes a transaction index, so only the tools can correct one (recovery.md#limits).
         guard file.role == ".txnindex" || random.chance(25) else { return }
         do {

@@ -29,6 +29,7 @@ extension SimulatedCluster {
         case .rollingRestart: rollingRestart()
         case .kill: crash(node, power: false, duration: duration)
         case .killClient: onClientFault()
+        case .idleProducers: producersIdleUntil = simulator.now + 3 * duration
         case .longOutage: endureOutage(of: node)
         case .powerLoss: crash(node, power: true, duration: duration)
         case .blackout: blackOut(duration / 2)

@@ -15,9 +15,9 @@ extension SimulatedCluster {
         // The other nodes need their timeouts to notice the outage.
         _ = step(seconds: 4) { false }
         guard canChangeMetadata(within: 5) else { return }
-        for _ in 0..<10 {
+        for _ in 0..<25 {
             operate()
-            _ = step(seconds: 1) { false }
+            _ = step(milliseconds: 250) { false }
         }
         if !canChangeMetadata(within: 20) {
             oracle.recordViolation("S1 the quorum worked without \(node.plan.name), until the admin operations")

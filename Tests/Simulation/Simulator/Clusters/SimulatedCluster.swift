@@ -48,6 +48,7 @@ final class SimulatedCluster {
     /// A second random stream, which leaves the simulator's own draws unchanged.
     let random: RandomStream
     var connectionsBreakUntil: Int64?
+    var producersIdleUntil: Int64 = 0
     /// Whether the operator may create, delete and expand topics, and delete records.
     var mayChangeTopics = true
     /// Another cluster of the simulation, which is checked and maintained whenever this one is.

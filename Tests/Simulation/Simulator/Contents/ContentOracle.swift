@@ -80,7 +80,8 @@ final class ContentOracle {
         let checksExpiry = nextExpiryCheck <= now
         if checksExpiry { nextExpiryCheck = now + 250_000_000 }
         for replica in current {
-            checkStart(of: replica, image: image)
+            checkStart(of: replica)
+            checkDeletion(on: replica, image: image)
             if checksExpiry { checkExpiry(of: replica) }
             if all || replica.copy.hasChanged, !replica.node.isCheckingFiles {
                 replica.node.machine.disk.faults.suspended { audit(replica) }
@@ -204,9 +205,8 @@ final class ContentOracle {
         }
     }
 
-    private func checkStart(of replica: Replica, image: ClusterImage) {
+    private func checkStart(of replica: Replica) {
         let id = replica.partition.id
-        let node = replica.node
         let view = replica.copy.view
         if view.startOffset > .zero,
             let limit = replica.history.maxStartOffset(requested: Offset(oracle.deletions.requestedEnd(id))),
@@ -215,18 +215,33 @@ final class ContentOracle {
             let needed = replica.history[limit]?.record.description ?? "offset \(limit)"
             report("C4 starts at \(view.startOffset), but must keep \(needed)", of: replica)
         }
-        guard let deletedEnd = oracle.deletions.confirmedEnds[id],
-            let state = image.topics[replica.partition.topicId]?.partitions[id.partition]
-        else { return }
+    }
+
+    private func checkDeletion(on replica: Replica, image: ClusterImage) {
+        let id = replica.partition.id
+        let node = replica.node
         let nodeId = NodeId(node.plan.id)
-        if node.mayHaveLostData || replica.deletedEnd > deletedEnd || !state.replicas.contains(nodeId) {
+        let view = replica.copy.view
+        let deletedEnd = oracle.deletions.confirmedEnds[id] ?? .zero
+        guard deletedEnd > .zero, let state = image.topics[replica.partition.topicId]?.partitions[id.partition],
+            state.replicas.contains(nodeId)
+        else {
             replica.deletedEnd = .zero
+            return
         }
-        if state.inSync.contains(nodeId), image.brokers[nodeId]?.epoch == node.machine.broker?.brokerEpoch {
+        if node.mayHaveLostData { replica.deletedEnd = .zero }
+        var start = view.startOffset
+        if replica.deletedEnd < deletedEnd, state.inSync.contains(nodeId), !state.isRecovering,
+            image.brokers[nodeId]?.epoch == node.machine.broker?.brokerEpoch
+        {
+            if state.leader == nodeId, start < deletedEnd { return oracle.exempt(.missedDeletion) }
             replica.deletedEnd = deletedEnd
+            // The node could crash now.
+            if state.leader != nodeId { start = min(start, node.storedStartOffset(of: replica.partition) ?? start) }
         }
-        if view.startOffset < min(replica.deletedEnd, view.end) {
-            report("C8 starts at \(view.startOffset) after a deletion up to \(replica.deletedEnd)", of: replica)
+        if start < min(replica.deletedEnd, view.end) {
+            report(
+                "C8 has or stores the start offset \(start) after a deletion up to \(replica.deletedEnd)", of: replica)
         }
     }
 

@@ -13,7 +13,9 @@ import ClientCore
 
 final class KeyedTransactions {
     fileprivate struct Transaction {
-        var values: [(partition: TopicPartition, value: [UInt8])] = []
+        let id: String
+        /// `doubtful` is the result of `producersWithLostTransactions` when the value was sent.
+        var values: [(partition: TopicPartition, value: [UInt8], doubtful: Set<Int64>)] = []
         let isCommit: Bool
     }
 
@@ -22,8 +24,9 @@ final class KeyedTransactions {
     fileprivate let random: RandomStream
     /// The transactions whose end was confirmed.
     fileprivate var ended: [Transaction] = []
-    private var writers: [KeyedWriter?] = [nil, nil]
+    private var writers: [KeyedWriter?] = [nil, nil, nil]
     private let maxTransactionsPerWriter: Int
+    private let olderProtocolPercent: Int
     private var startCount = 0
     private var isEnding = false
 
@@ -32,6 +35,7 @@ final class KeyedTransactions {
         self.source = source
         random = RandomStream(seed: cluster.simulator.seed ^ 0x6b65_7973)
         maxTransactionsPerWriter = random.pick([2, 10, 100])
+        olderProtocolPercent = random.pick([0, 50, 100, 100])
     }
 
     /// Replaces the producers that have exited.
@@ -42,19 +46,21 @@ final class KeyedTransactions {
             startCount += 1
             let writer = KeyedWriter("k\(startCount)", of: "keyed-\(index)", owner: self)
             writer.isEnding = isEnding
+            writer.olderProtocolPercent = olderProtocolPercent
             writer.mayStall = !isEnding
             writers[index] = writer
             writer.start { writer.write(count: self.random.number(in: 1...self.maxTransactionsPerWriter)) }
         }
     }
 
-    /// Whether a transaction may be open in `partition` that its coordinator has lost. The next producer's first batch can
-    /// then pass for a retry, so the guarantees table promises nothing (guarantees.md#transactions).
-    fileprivate func mayContinueLostTransaction(in partition: TopicPartition) -> Bool {
-        guard cluster.hasLostUnsyncedRecords else { return false }
+    /// The producers whose open transaction in `partition` the coordinator may have lost, or nil if that is unknown. A
+    /// successor's first batch can then pass for a retry, so nothing is guaranteed (guarantees.md#transactions).
+    fileprivate func producersWithLostTransactions(in partition: TopicPartition) -> Set<Int64>? {
+        guard cluster.hasLostUnsyncedRecords else { return [] }
         let replicas = cluster.nodes.flatMap { $0.machine.broker?.partitions ?? [] }
-        guard let log = replicas.first(where: { $0.id == partition && $0.leader != nil })?.log else { return true }
-        return log.firstUnstableOffset.map { log.epochs.epoch(at: $0) != log.epochs.latest } ?? false
+        guard let log = replicas.first(where: { $0.id == partition && $0.leader != nil })?.log else { return nil }
+        let open = log.producers.producers.filter { $0.value.transactionStart != .none }
+        return Set(open.filter { log.epochs.epoch(at: $0.value.transactionStart) != log.epochs.latest }.map(\.key))
     }
 
     func killProducers() { for writer in writers { writer?.crash() } }
@@ -75,16 +81,27 @@ final class KeyedTransactions {
             // Records or markers were deleted before any inspection.
             guard Int64(entries.count) == history.end.rawValue else { continue }
             for transaction in ended {
-                for (target, value) in transaction.values where target == partition {
+                for (target, value, doubtful) in transaction.values where target == partition {
                     if let entry = stored[value] {
                         check(entry, isCommit: transaction.isCommit, in: partition)
-                    } else if transaction.isCommit {
+                    } else if transaction.isCommit,
+                        doubtful.isSubset(of: producers(in: entries, otherThan: transaction.id))
+                    {
                         let text = String(decoding: value, as: UTF8.self)
                         cluster.oracle.recordViolation("T1 \(text) was committed, but never stored in \(partition)")
                     }
                 }
             }
         }
+    }
+
+    /// The producer IDs that are known to belong to other transactional IDs.
+    private func producers(in entries: [RecordHistory.Entry], otherThan id: String) -> Set<Int64> {
+        Set(
+            entries.compactMap { entry in
+                guard case .transactional(let producer) = entry.record.kind else { return nil }
+                return entry.record.value?.starts(with: id.utf8) == false ? producer : nil
+            })
     }
 
     private func check(_ entry: RecordHistory.Entry, isCommit: Bool, in partition: TopicPartition) {
@@ -108,12 +125,12 @@ private final class KeyedWriter: TransactionalProcess {
     /// Runs `count` transactions, and exits.
     func write(count: Int) {
         guard count > 0, !hasFinished else { return crash() }
-        var transaction = KeyedTransactions.Transaction(isCommit: isEnding || chance.chance(65))
+        var transaction = KeyedTransactions.Transaction(id: transactionalId, isCommit: isEnding || chance.chance(65))
         for index in 0..<chance.number(in: 1...4) {
             let partition = chance.pick(owner.cluster.administrator.partitions)
-            let record = owner.source.next("\(name).\(count)/\(index)", for: partition)
-            if let value = record.value, !owner.mayContinueLostTransaction(in: partition) {
-                transaction.values.append((partition, value.array))
+            let record = owner.source.next("\(transactionalId) \(name).\(count)/\(index)", for: partition)
+            if let value = record.value, let doubtful = owner.producersWithLostTransactions(in: partition) {
+                transaction.values.append((partition, value.array, doubtful))
             }
             producer.send(record, to: partition)
         }
@@ -125,7 +142,7 @@ private final class KeyedWriter: TransactionalProcess {
                 guard case .success = result else { return crash() }
                 owner.ended.append(transaction)
                 if transaction.isCommit { recordCommit() }
-                onLoop { self.write(count: count - 1) }
+                onLoop(after: chance.chance(50) ? 0 : simulator.delay(upTo: 2_000_000)) { self.write(count: count - 1) }
             }
         }
     }

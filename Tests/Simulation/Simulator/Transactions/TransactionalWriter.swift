@@ -10,7 +10,8 @@ import Environment
 class TransactionalProcess: ClusterClientProcess {
     let internet: VirtualInternet
     let chance: RandomStream
-    private let transactionalId: String
+    let transactionalId: String
+    var olderProtocolPercent = 50
     private(set) var isOver = false
     /// Asked to stop between two transactions.
     var isEnding = false
@@ -29,7 +30,7 @@ class TransactionalProcess: ClusterClientProcess {
 
     private func makeProducer() -> any TransactionalProducer {
         let timeout = Duration.seconds(chance.chance(50) ? 8 : 20)
-        guard chance.chance(50), let loop = client.loop as? VirtualLoop else {
+        guard chance.chance(olderProtocolPercent), let loop = client.loop as? VirtualLoop else {
             return TransactionV2Producer(client, transactionalId: transactionalId, timeout: timeout)
         }
         simulator.addTrace("\(name) speaks the older protocol")
