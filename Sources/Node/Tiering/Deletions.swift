@@ -107,15 +107,18 @@ final class Deletions {
     }
 
     func startPending() {
-        while runningCount < Deletions.maxRunning, bucket.isReady(.delete), due.count > 0,
-            service.ownership.hasFreshOwnership(), let entry = due.popFirst()
+        while runningCount < Deletions.maxRunning, bucket.isReady(.delete), service.ownership.state == .owned,
+            let entry = due.popFirst()
         {
             guard entry.isCurrent, let list = entry.remote.list, let leader = entry.replica.leader else { continue }
             let start = leader.confirmedStart(localStart: entry.log.startOffset)
             runningCount += 1
-            mark(start, entry: entry) { [self] in
-                guard service.ownership.isConfirmed else { return finish(entry) }
-                delete(Array(list.objects(below: start).prefix(Deletions.maxObjectsPerPass)), entry: entry)
+            service.ownership.verify { [self] isOwner in
+                guard isOwner, entry.isCurrent else { return finish(entry) }
+                mark(start, entry: entry) { [self] in
+                    guard service.ownership.isConfirmed else { return finish(entry) }
+                    delete(Array(list.objects(below: start).prefix(Deletions.maxObjectsPerPass)), entry: entry)
+                }
             }
         }
     }

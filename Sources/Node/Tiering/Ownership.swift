@@ -34,8 +34,6 @@ final class Ownership {
     /// Marker in the token list: this cluster has written an owner object.
     private static let claimed = "claimed"
     private static let retainedTokenCount = 8
-    /// A deletion requires an ownership check at most this old.
-    private static let maxCheckAge = Duration.seconds(2)
 
     private unowned let service: BucketService
     /// The owner object's token and ETag. Nil before the first read; the token is nil if the object is missing.
@@ -88,14 +86,6 @@ final class Ownership {
     /// cluster can rotate it.
     var isConfirmed: Bool {
         state == .owned && (hasSeenChange || readAt > (unchangedSince ?? readAt) + rotationInterval * 3)
-    }
-
-    /// Whether a read within `maxCheckAge` has shown this cluster as the owner. After half of that time, this also
-    /// makes the next `check` read the owner object again.
-    func hasFreshOwnership() -> Bool {
-        guard state == .owned else { return false }
-        if service.now - readAt > Ownership.maxCheckAge / 2 { slot.next = min(slot.next, service.now) }
-        return service.now - readAt <= Ownership.maxCheckAge
     }
 
     /// Reads the owner object now, and reports whether this cluster owns the bucket. `state` can be a minute old, and a

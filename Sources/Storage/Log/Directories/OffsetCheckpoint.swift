@@ -2,7 +2,7 @@
 //
 //     0
 //     4
-//     @crc32c:AAAAAAAAAAAAAAAAnOkLUw 0 0     the checksum of all other lines
+//     @crc32c:AAAAAAAAAAAAAAAAHLJFPw 0 0     the checksum of all other lines
 //     orders 0 1234                          topic, partition, offset
 //     orders 1 77
 //     orders:81GDrX5ARUeXAvIvU88V0Q 0 0      the topic id for which the entries of `orders` were written
@@ -13,7 +13,7 @@
 // are then matched by name alone.
 //
 // These offsets decide which records are deleted, so a file with a wrong checksum is unreadable. The checksum has the
-// form of a topic ID line, which Kafka and earlier releases drop. It comes first, so that a truncation cannot remove it.
+// form of a topic ID line, which Kafka and earlier releases drop. It comes first, where a truncation cannot remove it.
 
 import Bytes
 package import Basics
