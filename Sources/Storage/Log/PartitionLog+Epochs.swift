@@ -6,8 +6,9 @@
 // Changes are made in memory. The file is written by the next sync that has other changes to persist, by retention, or
 // when the log is closed.
 //
-// The file has no checksum, but decides where followers truncate. `confirmEpochs` therefore compares it with the batches
-// once per process. That reads a few blocks per epoch, so startup leaves it to the log directory's maintenance queue.
+// The file has no checksum, but decides where followers truncate. `confirmEpochs` therefore compares it with the
+// batches once per process. That reads a few blocks per epoch, so startup leaves it to the log directory's maintenance
+// queue.
 
 package import Basics
 import Environment
@@ -35,8 +36,8 @@ extension PartitionLog {
         _ = try withMaintenanceLock { () throws(StorageError) in try writeEpochs(fileSystem) }
     }
 
-    /// Rebuilds the epochs from all batch headers if a batch at either end of an epoch contradicts them. Returns whether
-    /// it did. Blocks on disk I/O until the first call has succeeded.
+    /// Rebuilds the epochs from all batch headers if a batch at either end of an epoch contradicts them. Returns
+    /// whether it did. Blocks on disk I/O until the first call has succeeded.
     @discardableResult
     package func confirmEpochs() throws(StorageError) -> Bool {
         guard !durability.withLock({ $0.areEpochsConfirmed }) else { return false }

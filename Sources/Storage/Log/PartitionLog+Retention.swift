@@ -140,8 +140,8 @@ extension PartitionLog {
             let count = view.segmentCountBelowStart
             guard count > 0 else { return [] }
             let paths = try removeFirstSegments(count, of: view)
-            // The first epoch keeps its start. Otherwise a former leader would not learn that its log diverges among the
-            // deleted offsets, and could later acknowledge a retry of a batch that only it has stored.
+            // The first epoch keeps its start. Otherwise a former leader would not learn that its log diverges among
+            // the deleted offsets, and could later acknowledge a retry of a batch that only it has stored.
             let isTrimmed = readers.withLock { readers in
                 let first = readers.epochs.entries.last { $0.start <= view.startOffset }
                 return readers.epochs.trim(to: first?.start ?? .zero)

@@ -123,8 +123,8 @@ extension PartitionLog {
         }
     }
 
-    /// The producer state at the start of a segment. If its snapshot is missing or damaged, replays the batches since an
-    /// earlier snapshot, or since the start of the local log. A segment's replay ends at its first damaged batch.
+    /// The producer state at the start of a segment. If its snapshot is missing or damaged, replays the batches since
+    /// an earlier snapshot, or since the start of the local log. A segment's replay ends at its first damaged batch.
     private func producers(atStartOf index: Int, in view: ReadView) throws(StorageError) -> ProducerStates {
         var (states, first) = try newestSnapshot(upTo: index, in: view) ?? (ProducerStates(), 0)
         for segment in view.segments[first..<index] {

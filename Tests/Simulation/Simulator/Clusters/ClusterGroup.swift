@@ -219,7 +219,9 @@ final class ClusterGroup {
             if commits.prefix(partition) < end {
                 return "\(partition) is delivered up to \(commits.prefix(partition)) of \(end)"
             }
-            if committed[partition] ?? 0 != end, oracle.deletions.bound(partition) < end {
+            // A late transaction marker may have extended the log.
+            let expected = end...commits.prefix(partition)
+            if !expected.contains(committed[partition] ?? 0), oracle.deletions.bound(partition) < end {
                 return "\(partition) is committed at \(committed[partition] ?? -1) of \(end)"
             }
         }

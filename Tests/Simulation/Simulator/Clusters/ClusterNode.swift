@@ -51,8 +51,8 @@ final class ClusterNode {
     var incompleteLogs: Set<TopicPartition> = []
     /// All files that `FileDamage` has changed.
     var damagedFiles: [StoredFile] = []
-    /// Called before each mutating file operation, with the number of similar ones so far. Returns whether it has killed
-    /// the node. Cleared for a new disk, because the simulated operator does not repeat an interrupted format.
+    /// Called before each mutating file operation, with the number of similar ones so far. Returns whether it has
+    /// killed the node. Cleared for a new disk, because the simulated operator does not repeat an interrupted format.
     var onFileOperation: ((_ operation: String, _ path: String, _ count: Int) -> Bool)?
     private var operationCounts: [String: Int] = [:]
     /// When the node last could not do its background work in time.
@@ -265,7 +265,8 @@ final class ClusterNode {
         !incompleteLogs.contains(replica.id) && !replica.directory.isOffline && !replica.log.needsTruncationRetry
     }
 
-    /// The node has not yet had a second to compare its derived files with the batches, which it does in the background.
+    /// The node has not yet had a second to compare its derived files with the batches, which it does in the
+    /// background.
     var isCheckingFiles: Bool {
         !damagedFiles.isEmpty && simulator.now < max(disturbedAt, machine.disk.faults.hang?.until ?? 0) + 1_000_000_000
     }

@@ -134,6 +134,7 @@ final class ClusterScenario {
     private func checkReport(_ line: String, of node: ClusterNode) {
         let reports = [
             "stored records are missing", "truncated committed records", "the log is damaged", "a damaged log",
+            "missing from both",
         ]
         guard reports.contains(where: line.contains),
             let field = line.split(whereSeparator: \.isWhitespace).first(where: { $0.hasPrefix("partition=") }),
@@ -142,7 +143,9 @@ final class ClusterScenario {
         if node.hasDamagedSegment(of: partition), line.contains("the log is damaged") {
             return oracle.exempt(.damagedBatch)
         }
-        if node.hasDamagedEpochs(of: partition), line.contains("leader epoch") { return oracle.exempt(.ambiguousEpoch) }
+        if node.hasDamagedEpochs(of: partition), line.contains("leader epoch") || line.contains("missing from both") {
+            return oracle.exempt(.ambiguousEpoch)
+        }
         guard !node.incompleteLogs.contains(partition), !oracle.deleted.contains(partition.topic) else { return }
         oracle.recordViolation("C10 \(node.plan.name) has lost nothing, but logs: \(line.dropLast())")
     }

@@ -12,7 +12,7 @@ struct LogSetting {
 
     static let policy = LogSetting(
         name: "cleanup.policy", brokerName: "log.cleanup.policy", fallback: "delete",
-        values: ["delete", "compact", "compact", "compact,delete"])
+        values: ["delete", "compact", "compact,delete"])
     static let retention = LogSetting(
         name: "retention.ms", brokerName: "log.retention.ms", fallback: "604800000",
         values: ["-1", "4000", "12000", "25000", "3600000"])

@@ -14,17 +14,19 @@ enum LogTools {
         return findings
     }
 
+    /// Returns the number of damaged places in the segments.
     static func repair(_ partition: TopicPartition, in path: String, on machine: Machine, mode: LogRepair.Mode)
-        throws(StorageError)
+        throws(StorageError) -> Int
     {
         let directory = try DirectoryCheck(path, fileSystem: machine.disk, isBrokerRunning: false)
         try LogRepair.recoverInterruptedSwaps(directory.directory(of: partition), fileSystem: machine.disk)
         let report = try directory.check(partition)
-        guard !report.findings.isEmpty else { return }
+        guard !report.findings.isEmpty else { return 0 }
         var repair = LogRepair(directory.directory(of: partition), fileSystem: machine.disk, report: report)
         try repair.recordLoss()
         let end = try repair.run(mode)
         try directory.writeCheckpoints(report.segments > 0 ? [partition: end] : [:])
         machine.simulator.addTrace("REPAIR \(machine.name) \(partition): \(repair.actions)")
+        return report.findings.count { $0.damage != nil }
     }
 }

@@ -13,6 +13,8 @@ final class RecordSource {
     private let recordsPerKey: Int
     private let tombstonePercent: Int
     private let backdatedPercent: Int
+    /// How far all timestamps lie in the past, as when the records come from another system.
+    private let lagMs: Int64
     private let padding: [RecordHeader]
     private let maxBurst: Int
     private var count = 0
@@ -28,6 +30,7 @@ final class RecordSource {
         let isLarge = random.chance(10)
         padding = isLarge ? [RecordHeader(key: "padding", value: ByteSlice([UInt8](repeating: 1, count: 400)))] : []
         maxBurst = random.pick([1, 3, 5])
+        lagMs = random.pick([0, 0, 8000, 16_000])
     }
 
     /// The number of records to send to one partition at once.
@@ -37,7 +40,7 @@ final class RecordSource {
     func next(_ value: String, for partition: TopicPartition) -> ProducerRecord {
         count += 1
         let key = "k\(count / recordsPerKey + random.number(in: 1...keyCount))"
-        let age = random.chance(backdatedPercent) ? Int64(random.number(in: 1...40_000)) : 0
+        let age = lagMs + (random.chance(backdatedPercent) ? Int64(random.number(in: 1...40_000)) : 0)
         return ProducerRecord(
             partition: partition.partition, key: ByteSlice(key.utf8),
             value: random.chance(tombstonePercent) ? nil : ByteSlice(value.utf8), headers: padding,

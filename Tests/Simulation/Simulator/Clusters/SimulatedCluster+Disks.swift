@@ -109,8 +109,9 @@ extension SimulatedCluster {
         // The broker believes a transaction index, so only the tools can correct one (recovery.md#limits).
         guard file.role == ".txnindex" || random.chance(25) else { return }
         do {
-            try LogTools.repair(
+            let damageCount = try LogTools.repair(
                 partition, in: file.logDirectory, on: node.machine, mode: random.pick([.dropDamaged, .truncate]))
+            if file.role == LeaderEpochs.fileName, damageCount == 1 { oracle.exempt(.ambiguousEpoch) }
         } catch {
             oracle.recordViolation("log repair fails on \(partition) of \(node.plan.name): \(error)")
         }

@@ -115,8 +115,10 @@ final class ContentOracle {
         checkMetadataLog(broker.metadataLog, of: node)
         return broker.partitions.compactMap { partition in
             guard currentRules[partition.topicId] != nil, !oracle.deleted.contains(partition.id.topic),
-                let replica = track(partition, on: node), node.canRead(partition)
+                let replica = track(partition, on: node)
             else { return nil }
+            replica.history.maxLogEnd = max(replica.history.maxLogEnd, partition.log.endOffset)
+            guard node.canRead(partition) else { return nil }
             commit(replica)
             do {
                 for header in try replica.copy.update() { replica.history.noteAppend(header) }

@@ -67,7 +67,7 @@ final class RecordHistory {
     private var entries: [Entry?] = []
     /// The offsets of each key's records.
     private var offsets: [[UInt8]: [Offset]] = [:]
-    private var maxLogEnd = Offset.zero
+    var maxLogEnd = Offset.zero
     private var maxBytesPerOffset: Int64 = 0
     private var deletableEnd = Offset.zero
 
@@ -86,7 +86,6 @@ final class RecordHistory {
 
     /// Notes a batch, which counts toward `retention.bytes` even if it is never committed.
     func noteAppend(_ header: BatchHeader) {
-        maxLogEnd = max(maxLogEnd, header.nextOffset)
         maxBytesPerOffset = max(
             maxBytesPerOffset, Int64(header.byteCount) / (header.nextOffset - header.baseOffset) + 1)
     }
