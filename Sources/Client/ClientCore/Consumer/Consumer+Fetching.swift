@@ -190,7 +190,6 @@ extension Consumer {
         }
         let end = settings.readsCommitted && item.lastStableOffset >= 0 ? item.lastStableOffset : item.highWatermark
         if records.next > state.position {
-            state.hasReportedEnd = false
             state.position = records.next
             state.lastEpoch = records.lastEpoch
             assigned[key] = state
@@ -199,8 +198,9 @@ extension Consumer {
         } else {
             assigned[key] = state
         }
-        guard var current = assigned[key], !current.hasReportedEnd, current.position >= Offset(end) else { return }
-        current.hasReportedEnd = true
+        guard var current = assigned[key], current.reportedEnd != current.position, current.position >= Offset(end)
+        else { return }
+        current.reportedEnd = current.position
         assigned[key] = current
         emit(.end(key, current.position))
     }
@@ -227,7 +227,7 @@ extension Consumer {
                 key, error: .refused(.offsetOutOfRange, subject: "\(key) at offset \(state.position)", message: reason))
         }
         assigned[key]?.position = end
-        assigned[key]?.hasReportedEnd = false
+        assigned[key]?.reportedEnd = nil
         emit(.reset(key, from: state.position, to: end))
     }
 

@@ -36,7 +36,7 @@ package final class Consumer {
         var lastEpoch = LeaderEpoch.none
         var isPaused = false
         var isInFlight = false
-        var hasReportedEnd = false
+        var reportedEnd: Offset?
         var retryAt = Instant(nanoseconds: .min)
         var failures = 0
         /// The preferred read replica (KIP-392).
@@ -90,7 +90,7 @@ package final class Consumer {
     package func seek(_ partition: TopicPartition, to offset: Offset) {
         assigned[partition]?.position = offset
         assigned[partition]?.lastEpoch = .none
-        assigned[partition]?.hasReportedEnd = false
+        assigned[partition]?.reportedEnd = nil
         scheduleFetches()
     }
 
