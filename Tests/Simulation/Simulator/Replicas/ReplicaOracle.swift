@@ -229,7 +229,10 @@ final class ReplicaOracle {
                     base: header.baseOffset, end: header.nextOffset, epoch: header.leaderEpoch, crc: header.crc)
                 // What lies before the log start is deleted, and need not be what others had.
                 let before = mark.base > log.localStartOffset ? replica.batches.last?.epoch : nil
-                note(mark, behind: before, in: log.partition, key: replica.key, node: node)
+                // An empty batch stands in for lost records, which other oracles judge.
+                if header.recordCount > 0 {
+                    note(mark, behind: before, in: log.partition, key: replica.key, node: node)
+                }
                 replica.batches.append(mark)
                 replica.next = header.nextOffset
             }
