@@ -34,7 +34,7 @@ package struct Scenario: Sendable {
         Scenario("replicas", standard: 10, full: 1000, run: ReplicaScenario.run),
         Scenario("outage", standard: 1, full: 40, run: GroupOutage.run),
         Scenario("raft", standard: 5, full: 200, run: QuorumHistory.run),
-        Scenario("cluster", standard: 1, full: 40, run: ClusterScenario.run),
+        Scenario("cluster", standard: 6, full: 40, run: ClusterScenario.run),
         Scenario("transactions", standard: 1, full: 20, run: ClusterScenario.runWithTransactions),
         Scenario("guarantees", standard: 2, full: 24, run: GuaranteeScenario.run),
         Scenario("absent-replica", standard: 1, full: 4, run: GuaranteeScenario.runWithAbsentReplica),
