@@ -80,7 +80,9 @@ package struct MetadataLoader: Sendable {
         // log, or if the log lost records that other voters had committed.
         let last = (log.epochs.entries.last?.epoch ?? LeaderEpoch(0), log.endOffset)
         if let file = snapshot?.file, (file.epoch, end) > last || end > log.endOffset {
-            try log.truncateFully(startingAt: end)
+            try log.truncateFully(startingAt: end) { [directory] () throws(StorageError) in
+                try directory.lowerRecoveryPoint(of: log)
+            }
         }
         try replayLog(log, from: end)
         if bootstrapRecords.isEmpty, replay.image.level(of: "metadata.version") == 0 {

@@ -331,6 +331,16 @@ package final class LogDirectory: Sendable {
         return try read(LogDirectory.recoveryPoints, of: partition.topic, unreadable: &unreadable).offsets[partition]
     }
 
+    /// Saves the lowered recovery point of a log that is reset before the other logs are loaded.
+    package func lowerRecoveryPoint(of log: PartitionLog) throws(StorageError) {
+        var unreadable: [UnreadableCheckpoint] = []
+        let stored = try read(LogDirectory.recoveryPoints, unreadable: &unreadable)
+        guard stored.offsets[log.partition] ?? .zero > log.recoveryPoint else { return }
+        let offsets = stored.offsets.merging([log.partition: log.recoveryPoint], uniquingKeysWith: min)
+        try OffsetCheckpoint(offsets, topicIds: stored.topicIds).write(
+            to: LogDirectory.recoveryPoints, in: path, fileSystem: fileSystem)
+    }
+
     private func read(_ name: String, of topic: String? = nil, unreadable: inout [UnreadableCheckpoint])
         throws(StorageError)
         -> OffsetCheckpoint
