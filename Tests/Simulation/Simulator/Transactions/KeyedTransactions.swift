@@ -57,10 +57,17 @@ final class KeyedTransactions {
     /// successor's first batch can then pass for a retry, so nothing is guaranteed (guarantees.md#transactions).
     fileprivate func producersWithLostTransactions(in partition: TopicPartition) -> Set<Int64>? {
         guard cluster.hasLostUnsyncedRecords else { return [] }
-        let replicas = cluster.nodes.flatMap { $0.machine.broker?.partitions ?? [] }
-        guard let log = replicas.first(where: { $0.id == partition && $0.leader != nil })?.log else { return nil }
-        let open = log.producers.producers.filter { $0.value.transactionStart != .none }
-        return Set(open.filter { log.epochs.epoch(at: $0.value.transactionStart) != log.epochs.latest }.map(\.key))
+        let replicas = cluster.nodes.flatMap { $0.machine.broker?.partitions ?? [] }.filter { $0.id == partition }
+        guard let leader = replicas.first(where: { $0.leader != nil }), replicas.count >= cluster.plan.replicationFactor
+        else { return nil }
+        // A follower with a longer log may still take over.
+        let lost = replicas.map(\.log).flatMap { log in
+            log.producers.producers.filter {
+                $0.value.transactionStart != .none
+                    && log.epochs.epoch(at: $0.value.transactionStart) != leader.log.epochs.latest
+            }.map(\.key)
+        }
+        return Set(lost)
     }
 
     func killProducers() { for writer in writers { writer?.crash() } }
