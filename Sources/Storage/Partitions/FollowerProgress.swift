@@ -21,7 +21,7 @@ package struct FollowerProgress: Hashable, Sendable {
     var isJoining = false
     /// The leader's log start offset when the follower became eligible. A DeleteRecords request before then has not
     /// waited for the follower.
-    private(set) var requiredStart: Offset = .zero
+    var requiredStart: Offset = .zero
     var pace = FollowerPace()
     private var caughtUpAt: Instant?
     private var fetchedAt: Instant?

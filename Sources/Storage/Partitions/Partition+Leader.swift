@@ -65,10 +65,12 @@ extension Partition {
     /// already in flight. `eligible` maps ISR-eligible brokers, including this one, to their broker epochs.
     package func proposal(at now: Instant, maxLag: Duration, eligible: [NodeId: Int64]) -> InSyncProposal? {
         let end = log.endOffset
+        let start = log.startOffset
         let (proposal, committed) = state.withLock { state in
             // An append publishes the log end offset before it wakes the idle followers.
             state.recordIdleFollowers()
-            let proposal = state.leader?.proposal(logEnd: end, at: now, maxLag: maxLag, eligible: eligible)
+            let proposal = state.leader?.proposal(
+                logStart: start, logEnd: end, at: now, maxLag: maxLag, eligible: eligible)
             return (proposal, state.leader?.highWatermark)
         }
         if let committed { raiseHighWatermark(to: committed) }

@@ -89,11 +89,12 @@ extension PartitionLeader {
     /// Returns the next proposal, unless one is in flight. Removing lagging followers takes precedence over adding
     /// caught-up ones. `eligible` maps ISR-eligible brokers to their broker epochs.
     package mutating func proposal(
-        logEnd: Offset, at now: Instant, maxLag: Duration, eligible: [NodeId: Int64]
+        logStart: Offset, logEnd: Offset, at now: Instant, maxLag: Duration, eligible: [NodeId: Int64]
     ) -> InSyncProposal? {
         for index in followers.indices {
             let registered = eligible[followers[index].id]
             let knownEpoch = followers[index].brokerEpoch
+            if !followers[index].isEligible { followers[index].requiredStart = logStart }
             followers[index].isEligible = registered != nil && (knownEpoch < 0 || knownEpoch == registered)
             followers[index].pace.expire(at: now, period: maxLag)
             updateJoining(at: index, logEnd: logEnd, now: now, maxLag: maxLag)

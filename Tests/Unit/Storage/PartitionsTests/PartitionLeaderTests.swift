@@ -46,7 +46,7 @@ private struct PartitionLeaderFixture {
     }
 
     mutating func proposal() -> InSyncProposal? {
-        leader.proposal(logEnd: end, at: now, maxLag: PartitionLeaderFixture.maxLag, eligible: brokers)
+        leader.proposal(logStart: .zero, logEnd: end, at: now, maxLag: PartitionLeaderFixture.maxLag, eligible: brokers)
     }
 
     /// Returns the next ISR proposal, failing the test if there is none.
