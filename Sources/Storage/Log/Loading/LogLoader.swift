@@ -416,7 +416,8 @@ package struct LogLoader {
         let indexed = TimestampedOffset(start.times.entries.last, base: loaded.segment.base)
         let usesIndexes = start.offsets.count > 0 || start.times.count > 0
         if !usesIndexes || indexed.timestamp == loaded.scannedMaxTimestamp { return true }
-        return try loaded.segment.isMaxTimestamp(indexed, size: loaded.tail.segmentSize)
+        // One record from the future must not make startup read the whole segment.
+        return try loaded.segment.isMaxTimestamp(indexed, size: loaded.tail.segmentSize, maxLaterBytes: 64 << 10)
     }
 
     /// The state of a segment at the position where its scan begins.

@@ -30,12 +30,18 @@ extension Segment {
     }
 
     /// Whether the batches confirm a time index's last entry: one of them has its timestamp, and no later one is newer.
-    func isMaxTimestamp(_ indexed: TimestampedOffset, size: Int) throws(StorageError) -> Bool {
+    /// Besides the last batches, at most `maxLaterBytes` after the entry are compared.
+    func isMaxTimestamp(_ indexed: TimestampedOffset, size: Int, maxLaterBytes: Int = .max) throws(StorageError) -> Bool
+    {
         // The last batches usually suffice, and the entry is far from them if all timestamps are equal.
         for start in [base + Int64(Int32.max), indexed.offset] {
             var scanner = try headers(from: start, size: size)
             var newest = Timestamp.none
-            while let header = try scanner.next() { newest = max(newest, header.maxTimestamp) }
+            var laterBytes = 0
+            while laterBytes < maxLaterBytes, let header = try scanner.next() {
+                newest = max(newest, header.maxTimestamp)
+                if header.baseOffset > start { laterBytes += header.byteCount }
+            }
             if newest >= indexed.timestamp { return newest == indexed.timestamp }
         }
         return false
