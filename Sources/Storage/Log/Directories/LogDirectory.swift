@@ -398,10 +398,11 @@ package final class LogDirectory: Sendable {
                 written.version = version
             }
             let extra = metadataLog.map { "\($0.partition.topic) \($0.partition.partition) \($0.recoveryPoint)\n" }
-            // After a follower has skipped ahead, its new end beside its old start would look like a loss.
+            // A crash may come between two files. A start above the high watermark would look invalid. After a follower
+            // has skipped ahead, its new recovery point beside its old start would look like a loss.
+            try written.highWatermarks.write(extra: "", in: path, fileSystem: fileSystem)
             try written.startOffsets.write(extra: "", in: path, fileSystem: fileSystem)
             try written.recoveryPoints.write(extra: extra ?? "", in: path, fileSystem: fileSystem)
-            try written.highWatermarks.write(extra: "", in: path, fileSystem: fileSystem)
             if isJumpOver {
                 try fileSystem.storage.remove(path + "/" + LogDirectory.trustedTimeName)
                 written.hasTrustedTimeFile = false

@@ -134,7 +134,7 @@ final class ClusterScenario {
     private func checkReport(_ line: String, of node: ClusterNode) {
         let reports = [
             "stored records are missing", "truncated committed records", "the log is damaged", "a damaged log",
-            "missing from both",
+            "missing from both", "invalid log start offset",
         ]
         guard reports.contains(where: line.contains),
             let field = line.split(whereSeparator: \.isWhitespace).first(where: { $0.hasPrefix("partition=") }),
