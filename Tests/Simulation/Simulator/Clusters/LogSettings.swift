@@ -49,6 +49,7 @@ extension ClusterPlan {
         overrides["replica.high.watermark.checkpoint.interval.ms"] = random.pick(["1000", "5000"])
         overrides["replica.fetch.max.bytes"] = random.pick(["600", "1048576", "1048576"])
         overrides["num.replica.fetchers"] = random.pick(["1", "1", "2"])
+        overrides["log.cleaner.backoff.ms"] = random.pick(["1000", "1000", "1000", "8000", "15000"])
         overrides["log.cleaner.dedupe.buffer.size"] = random.pick(["2000", "100000"])
         overrides["martlet.disk.stall.timeout.ms"] = "3000"
         // Clients keep their requests and positions through a time leap, so their state must not expire in it.
