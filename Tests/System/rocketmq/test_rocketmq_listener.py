@@ -221,7 +221,8 @@ def test_a_user_cannot_escape_its_quotas(rocketmq, client, topic, group):
     client.send(topic, bytes(20_000))
     message, = client.pull(topic).messages
     martlet(rocketmq, "quota", "set", "--client-id", group, "--produce", "1000", "--fetch", "1")
-    lookup = {"offset": message.position, "group": group}
+    # Without the topic, the position could fit another test's topic too.
+    lookup = {"offset": message.position, "topic": topic, "group": group}
     until(lambda: "fetch quota" in rocketmq.connect().call(Code.VIEW_MESSAGE, lookup).remark)
     assert rocketmq.connect().pull(topic, group=group).code == Status.NOTHING_NEW
     for request in (lambda other: other.send(topic, zlib.compress(bytes(20_000)), producerGroup=group, sysFlag=1),
