@@ -5,7 +5,7 @@ enum ClusterFault: CaseIterable {
     case isolate, cutLink, slowNetwork, breakConnections, bucketOutage
     // Processes
     case freeze, freezeLoop, slowPool, stop, stopAll, rollingRestart, kill, killClient, idleProducers, longOutage
-    case powerLoss, blackout, totalPowerLoss, crashInFileOperation
+    case powerLoss, blackout, totalPowerLoss, crashInFileOperation, decommission
     // Clocks
     case clockJump, timeLeap
     // Disks
@@ -14,7 +14,7 @@ enum ClusterFault: CaseIterable {
     /// Faults whose effects only `ClusterScenario` can judge.
     static let needingContentOracle: Set<ClusterFault> = [
         .bucketOutage, .idleProducers, .longOutage, .totalPowerLoss, .crashInFileOperation, .timeLeap, .hungDirectory,
-        .damagedFile,
+        .damagedFile, .decommission,
     ]
 
     /// A fault with many variants is drawn more often, and one that takes long less often.
@@ -22,7 +22,7 @@ enum ClusterFault: CaseIterable {
         switch self {
         case .crashInFileOperation, .damagedFile: 16
         case .totalPowerLoss: 10
-        case .isolate, .cutLink, .freeze, .stop, .kill, .powerLoss, .failingDisk, .lostSegments: 4
+        case .isolate, .cutLink, .freeze, .stop, .kill, .powerLoss, .failingDisk, .lostSegments, .decommission: 4
         case .rollingRestart: 1
         default: 2
         }
@@ -31,7 +31,7 @@ enum ClusterFault: CaseIterable {
 
 enum AdminAction: CaseIterable {
     case createTopic, deleteTopic, addPartitions, deleteRecords
-    case changeSegmentSize, changeCleanup, changeMinInSync
+    case changeSegmentSize, changeCleanup, changeMinInSync, toggleEligibleLeaders
     case reassign, throttledReassign, moveDirectory, electPreferred, removeVoter, unregisterBroker
 
     var weight: Int {
@@ -52,7 +52,7 @@ struct EventMix: CustomStringConvertible {
     /// All events that a scenario without a `ContentOracle` can judge.
     static let basic = EventMix(
         faults: ClusterFault.allCases.filter { !ClusterFault.needingContentOracle.contains($0) },
-        actions: AdminAction.allCases.filter { $0 != .changeCleanup })
+        actions: AdminAction.allCases.filter { $0 != .changeCleanup && $0 != .toggleEligibleLeaders })
 
     /// A random half of all events (swarm testing). If every run had all of them, frequent events would keep undoing
     /// the states that rare bugs need.

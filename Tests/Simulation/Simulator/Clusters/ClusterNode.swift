@@ -49,6 +49,8 @@ final class ClusterNode {
     private var fileChange: (() -> Void)?
     /// The logs that have lost durable records, until the node has rejoined all its ISRs.
     var incompleteLogs: Set<TopicPartition> = []
+    /// The logs that the current process has reported as quarantined.
+    var quarantinedLogs: Set<TopicPartition> = []
     /// All files that `FileDamage` has changed.
     var damagedFiles: [StoredFile] = []
     /// Called before each mutating file operation, with the number of similar ones so far. Returns whether it has
@@ -91,6 +93,7 @@ final class ClusterNode {
         backups = Dictionary(
             uniqueKeysWithValues: partitionDirectories.map { ($0, machine.disk.backup($0) ?? Directory()) })
         startCount += 1
+        quarantinedLogs = []
         simulator.addTrace("START \(plan.name)")
         machine.disk.faults.crashes = { [unowned self] in crashes(in: $0, path: $1) }
         machine.start()

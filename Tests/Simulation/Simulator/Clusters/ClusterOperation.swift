@@ -19,6 +19,7 @@ enum ClusterOperation: CustomStringConvertible {
     case deleteRecords(TopicPartition, before: Int64?)
     case unregister(NodeId, completion: () -> Void)
     case removeVoter(NodeId)
+    case setFeature(String, level: Int16, isDowngrade: Bool)
 
     var description: String {
         switch self {
@@ -33,6 +34,7 @@ enum ClusterOperation: CustomStringConvertible {
         case .deleteRecords(let partition, let offset): "delete records of \(partition) before \(offset ?? -1)"
         case .unregister(let id, _): "unregister n\(id)"
         case .removeVoter(let id): "remove the voter n\(id)"
+        case .setFeature(let name, let level, _): "set \(name) to \(level)"
         }
     }
 

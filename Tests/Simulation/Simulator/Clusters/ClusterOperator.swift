@@ -1,6 +1,6 @@
 // The admin client of the cluster scenario. It creates, deletes and expands topics, moves replicas, elects leaders,
-// deletes records, changes settings, unregisters brokers and removes voters. Operations run one at a time and are
-// retried when no response arrives.
+// deletes records, changes settings and features, unregisters brokers and removes voters. Operations run one at a time
+// and are retried when no response arrives.
 
 import AdminClient
 import Basics
@@ -12,8 +12,10 @@ final class ClusterOperator: ClusterClientProcess {
     private(set) var partitions: [TopicPartition] = []
     /// Called with newly created partitions.
     var onPartitions: ([TopicPartition]) -> Void = { _ in }
-    /// Draws the settings of new topics. Without it, they keep all their records.
+    /// Draws the settings of new topics, and the requests that are repeated. Without it, topics keep all their records.
     var random: RandomStream?
+    /// How long an optional operation is retried, in nanoseconds. No other one starts meanwhile.
+    var retryPeriod: Int64 = 20_000_000_000
     /// The topics that `create` has requested.
     private(set) var topics: [NewTopic] = []
     private var waiting: [ClusterOperation] = []
@@ -49,7 +51,7 @@ final class ClusterOperator: ClusterClientProcess {
         guard !isInFlight, !waiting.isEmpty else { return }
         isInFlight = true
         let operation = waiting.removeFirst()
-        onLoop { self.attempt(operation, until: self.simulator.now + 20_000_000_000) }
+        onLoop { self.attempt(operation, until: self.simulator.now + self.retryPeriod) }
     }
 
     private func attempt(_ operation: ClusterOperation, until end: Int64) {
@@ -59,7 +61,10 @@ final class ClusterOperator: ClusterClientProcess {
             let isOver =
                 operation.mustSucceed
                 ? operation.isDone(error) : error == nil || !isTransient(error) || simulator.now > end
-            guard isOver else { return onLoop(after: 300_000_000) { self.attempt(operation, until: end) } }
+            // A script repeats a request whose response was lost, so a success is sometimes ignored.
+            guard isOver, error != nil || random?.chance(20) != true else {
+                return onLoop(after: 300_000_000) { self.attempt(operation, until: end) }
+            }
             finish(operation)
             isInFlight = false
             next()
@@ -119,6 +124,8 @@ final class ClusterOperator: ClusterClientProcess {
             deleteRecords(partition, offset: offset, admin: admin, completion: completion)
         case .unregister(let id, _): admin.unregister(id) { completion(Self.error($0) { _ in nil }) }
         case .removeVoter(let id): removeVoter(id, admin: admin, completion: completion)
+        case .setFeature(let name, let level, let isDowngrade):
+            setFeature(name, level: level, isDowngrade: isDowngrade, deadline: admin.deadline, completion: completion)
         }
     }
 
@@ -195,14 +202,40 @@ final class ClusterOperator: ClusterClientProcess {
                 $0.voterDirectoryId = voter.directory
             }
             client.request(request, to: .any, deadline: admin.deadline) { result in
-                switch result {
-                case .success(let response) where response.errorCode.isError:
-                    completion(.refused(response.errorCode, response.errorMessage ?? ""))
-                case .success: completion(nil)
-                case .failure(let error): completion(error)
-                }
+                completion(Self.error(result) { Self.refusal($0.errorCode, message: $0.errorMessage) })
             }
         }
+    }
+
+    private func setFeature(
+        _ name: String, level: Int16, isDowngrade: Bool, deadline: Instant, completion: @escaping (ClientError?) -> Void
+    ) {
+        let request = UpdateFeaturesRequest {
+            $0.featureUpdates = [
+                UpdateFeaturesRequest.FeatureUpdateKey {
+                    $0.feature = name
+                    $0.maxVersionLevel = level
+                    $0.upgradeType = isDowngrade ? 2 : 1
+                }
+            ]
+        }
+        client.request(request, to: .any, deadline: deadline) { result in
+            completion(Self.error(result) { Self.refusal($0.errorCode, message: $0.errorMessage) })
+        }
+    }
+
+    /// Fetches the IDs of the voters, retrying until it succeeds.
+    func voters(_ completion: @escaping ([NodeId]) -> Void) {
+        onLoop {
+            Admin(self.client, timeout: .seconds(5)).describeQuorum() { result in
+                guard case .success(let quorum) = result else { return self.voters(completion) }
+                completion(quorum.replicas.filter(\.isVoter).map(\.node))
+            }
+        }
+    }
+
+    private static func refusal(_ code: ErrorCode, message: String?) -> ClientError? {
+        code.isError ? .refused(code, message ?? "") : nil
     }
 
     /// Returns the request's error, or the per-item error that `find` extracts.

@@ -48,7 +48,9 @@ extension ClusterOracle {
         _ topic: TopicImage, index: Int32, partition: PartitionImage, image: ClusterImage, node: String
     ) {
         // A sole replica stays in the ISR even while others are being added, since none can have more data.
-        let wasAlone = partition.replicas.count - partition.adding.count <= 1
+        let wasAlone =
+            partition.replicas.count - partition.adding.count <= 1
+            || (mayLackEligibleLeaders && partition.inSync.count == 1)
         for member in partition.inSync where image.brokers[member]?.isFenced == true && !wasAlone {
             recordViolation("I7 \(node): \(topic.name)-\(index) has the fenced broker \(member) in sync")
         }

@@ -35,6 +35,8 @@ final class ClusterOracle {
     var isCommitted: (TopicPartition, Int64) -> Bool = { _, _ in true }
     let deletions: Deletions
     var metadata = ExpectedMetadata()
+    /// The operator has asked to turn eligible leader replicas off, so the last in-sync replica may stay in the ISR.
+    var mayLackEligibleLeaders = false
 
     init(_ simulator: Simulator, minInSync: Int) {
         self.simulator = simulator

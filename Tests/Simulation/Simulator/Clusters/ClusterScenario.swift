@@ -24,6 +24,8 @@ final class ClusterScenario {
     let topicRecreator: TopicRecreator?
     let keyedTransactions: KeyedTransactions?
     let transactions: ClusterTransactions?
+    /// The chance that an admin operation starts along with a fault.
+    private let extraOperationPercent: Int
 
     var simulator: Simulator { cluster.simulator }
     var oracle: ClusterOracle { cluster.oracle }
@@ -62,14 +64,18 @@ final class ClusterScenario {
         topicRecreator = !mayLose && random.chance(40) ? TopicRecreator(in: cluster) : nil
         keyedTransactions = mayLose || random.chance(50) ? KeyedTransactions(cluster, source: source) : nil
         transactions = hasTransactions ? ClusterTransactions(internet, oracle: oracle, plan: plan) : nil
+        extraOperationPercent = random.pick([0, 50, 100])
         administrator.random = random
+        administrator.retryPeriod = random.pick([0, 0, 1, 5]) * 1_000_000_000
         connect()
     }
 
     private func connect() {
         administrator.onPartitions = consumer.assign
+        let assignments = AssignmentOracle(oracle)
         cluster.onCheck = { [unowned self] in
             contents.inspect()
+            if let newest = cluster.newest { assignments.inspect(newest) }
             checkTransactions()
         }
         cluster.onMaintain = { [unowned self] in maintainClients() }
@@ -125,6 +131,7 @@ final class ClusterScenario {
             cluster.pause()
             guard !oracle.isOver else { return }
             cluster.injectFaults()
+            if cluster.random.chance(extraOperationPercent) { cluster.operate() }
         }
         cluster.pause()
         if !oracle.isOver { finish() }
@@ -136,10 +143,16 @@ final class ClusterScenario {
             "stored records are missing", "truncated committed records", "the log is damaged", "a damaged log",
             "missing from both", "invalid log start offset",
         ]
-        guard reports.contains(where: line.contains),
+        let isQuarantine = line.contains("quarantined partition=")
+        guard isQuarantine || reports.contains(where: line.contains),
             let field = line.split(whereSeparator: \.isWhitespace).first(where: { $0.hasPrefix("partition=") }),
             let partition = LogDirectory.partition(named: String(field.dropFirst("partition=".count)))
         else { return }
+        // An injected I/O error quarantines an intact log too.
+        if isQuarantine {
+            node.quarantinedLogs.insert(partition)
+            return
+        }
         if node.hasDamagedSegment(of: partition), line.contains("the log is damaged") {
             return oracle.exempt(.damagedBatch)
         }

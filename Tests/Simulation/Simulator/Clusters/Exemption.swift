@@ -7,7 +7,7 @@ enum Exemption: String {
     case damagedBatch = "a replica with a damaged batch stays in sync (recovery.md#unblock-replication)"
     case ambiguousEpoch =
         "a damaged epoch checkpoint contradicts at most one batch (storage-format.md#corruption-detection-at-runtime)"
-    case quarantinedLastLeader = "the last leader is quarantined (recovery.md#recover-offline-partitions)"
+    case quarantinedLog = "an election waits for a quarantined log (recovery.md#recover-offline-partitions)"
     case damagedNodeFile = "a damaged metadata file or meta.properties stops its node (recovery.md#limits)"
     case hungMetadata = "a hung disk keeps its broker from following the metadata (cluster.md#hung-disks)"
 }

@@ -51,6 +51,9 @@ extension ClusterPlan {
         overrides["num.replica.fetchers"] = random.pick(["1", "1", "2"])
         overrides["log.cleaner.backoff.ms"] = random.pick(["1000", "1000", "1000", "8000", "15000"])
         overrides["log.cleaner.dedupe.buffer.size"] = random.pick(["2000", "100000"])
+        for name in ["offsets.topic.segment.bytes", "transaction.state.log.segment.bytes"] where random.chance(25) {
+            overrides[name] = "3000"
+        }
         overrides["martlet.disk.stall.timeout.ms"] = "3000"
         // Clients keep their requests and positions through a time leap, so their state must not expire in it.
         overrides["producer.id.expiration.ms"] = "\(Int32.max)"

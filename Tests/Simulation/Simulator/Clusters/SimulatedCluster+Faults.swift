@@ -35,6 +35,7 @@ extension SimulatedCluster {
         case .blackout: blackOut(duration / 2)
         case .totalPowerLoss: cutAllPower(duration / 4)
         case .crashInFileOperation: armCrash(of: node, duration: duration)
+        case .decommission: decommissionController(beside: node)
         case .clockJump: jumpClock(node)
         case .timeLeap: leap()
         case .fullDisk: injectDiskFault(.full, into: node, duration: duration)
@@ -129,6 +130,7 @@ extension SimulatedCluster {
         guard loses, node.plan.isBroker else { return true }
         let others = nodes.count { $0 !== node && $0.plan.isBroker && $0.mayHaveLostData }
         return others + 1 <= plan.maxLosses && changedMinimums.isEmpty && !hasChangedFiles
+            && !oracle.mayLackEligibleLeaders
     }
 
     private func crash(_ node: ClusterNode, power: Bool, duration: Int64) {

@@ -30,6 +30,7 @@ extension SimulatedCluster {
             let value = random.chance(80) ? random.pick(setting.values) : nil
             administrator.begin(.configure(partition.topic, key: setting.name, value: value))
         case .changeMinInSync: changeMinInSync(of: topicWithEligible ?? partition.topic)
+        case .toggleEligibleLeaders: toggleEligibleLeaders()
         case .reassign: administrator.begin(.move(partition, random.chance(85) ? chosenReplicas() : nil))
         case .throttledReassign: if throttled.isEmpty { throttle(partition) } else { unthrottle() }
         case .moveDirectory: relocate(partition)
@@ -86,6 +87,14 @@ extension SimulatedCluster {
         changedMinimums[topic] = .max
         let settle = { self.changedMinimums[topic] = self.simulator.now + 10_000_000_000 }
         administrator.begin(.configure(topic, key: "min.insync.replicas", value: value, completion: settle))
+    }
+
+    /// Turns the ELR off or on. Without it, the last in-sync replica leads again whatever it has lost.
+    private func toggleEligibleLeaders() {
+        let name = "eligible.leader.replicas.version"
+        guard let level = newest?.level(of: name), !nodes.contains(where: \.mayHaveLostData) else { return }
+        oracle.mayLackEligibleLeaders = true
+        administrator.begin(.setFeature(name, level: 1 - level, isDowngrade: level > 0))
     }
 
     /// Forgets changes of the minimum that are known, and whose topics have enough in sync.

@@ -2,6 +2,7 @@
 //
 // - S1: If the metadata quorum works without a node, no admin operation makes it depend on that node.
 // - S2: Partitions without a replica in a hung log directory accept writes.
+// - S3: The metadata quorum works after a controller was removed from it and stopped.
 
 import Basics
 import ClusterImage
@@ -9,19 +10,67 @@ import ClusterImage
 extension SimulatedCluster {
     /// Keeps `node` down while the operator goes on working.
     func endureOutage(of node: ClusterNode) {
+        endureOutage(of: node) {
+            for _ in 0..<25 {
+                operate()
+                _ = step(milliseconds: 250) { false }
+            }
+        }
+    }
+
+    private func endureOutage(of node: ClusterNode, operations: () -> Void) {
         guard nodes.contains(where: { $0 !== node && $0.plan.isBroker }), recover() else { return }
         node.kill(power: false, loses: false, downFor: 3_600_000_000_000)
         defer { node.recoverNow() }
         // The other nodes need their timeouts to notice the outage.
         _ = step(seconds: 4) { false }
         guard canChangeMetadata(within: 5) else { return }
-        for _ in 0..<25 {
-            operate()
-            _ = step(milliseconds: 250) { false }
-        }
+        operations()
         if !canChangeMetadata(within: 20) {
             oracle.recordViolation("S1 the quorum worked without \(node.plan.name), until the admin operations")
         }
+    }
+
+    /// Removes a random controller from a dynamic quorum, while `node` is down or while all nodes run.
+    func decommissionController(beside node: ClusterNode) {
+        guard plan.isDynamic, voters != .wiped else { return }
+        let controller = random.pick(nodes.filter(\.plan.isController))
+        guard controller !== node, random.chance(60) else { return decommission(controller) }
+        endureOutage(of: node) { removeFromQuorum(controller) }
+    }
+
+    private func removeFromQuorum(_ node: ClusterNode) {
+        voters = .removed
+        administrator.begin(.removeVoter(NodeId(node.plan.id)))
+        _ = step(seconds: 25) { !administrator.isBusy }
+    }
+
+    /// Removes `node` from the quorum, and stops it for a while.
+    private func decommission(_ node: ClusterNode) {
+        guard recover(), canChangeMetadata(within: 5) else { return }
+        let id = NodeId(node.plan.id)
+        // A controller that has just started may still be about to join.
+        _ = step(seconds: 2) { false }
+        guard currentVoters()?.contains(id) == true else { return }
+        removeFromQuorum(node)
+        guard currentVoters()?.contains(id) == false else { return }
+        _ = step(milliseconds: random.number(in: 0...3000)) { false }
+        if currentVoters()?.contains(id) == true {
+            return oracle.recordViolation("S3 \(node.plan.name) was removed from the quorum, but votes again")
+        }
+        guard nodes.contains(where: { $0 !== node && $0.plan.isBroker }) else { return }
+        node.stop(downFor: 3_600_000_000_000)
+        defer { node.recoverNow() }
+        if !canChangeMetadata(within: 20) {
+            oracle.recordViolation("S3 the quorum does not work without its former voter \(node.plan.name)")
+        }
+    }
+
+    private func currentVoters() -> [NodeId]? {
+        var found: [NodeId]?
+        administrator.voters { found = $0 }
+        _ = step(seconds: 5) { found != nil }
+        return found
     }
 
     private func canChangeMetadata(within seconds: Int) -> Bool {

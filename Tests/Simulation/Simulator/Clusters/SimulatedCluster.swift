@@ -10,7 +10,7 @@
 //   may be damaged even on the only replica.
 // - After a power loss on all nodes, only the records of topics with `durability=fsync` are checked.
 // - Changing the minimum ISR clears the eligible leader replicas, so no node loses data until the ISR is large enough
-//   again.
+//   again. After that feature was turned off, no node loses data at all.
 
 import Basics
 import Broker
@@ -182,17 +182,18 @@ final class SimulatedCluster {
     /// Records a violation, unless the manual says that a damaged file needs an operator.
     private func reportOutage(_ problem: String) {
         for node in nodes where node.hasChangedFiles {
+            let open = node.machine.broker?.partitions.map(\.id) ?? []
+            for id in node.quarantinedLogs.intersection(node.incompleteLogs).subtracting(open) {
+                let state = newest?.topic(named: id.topic)?.partitions[id.partition]
+                if state?.leader == NodeId.none || state?.isRecovering == true {
+                    return oracle.exempt(.quarantinedLog)
+                }
+            }
             guard let file = node.damagedFiles.last else { continue }
             if file.role == "metadata " + LeaderEpochs.fileName, problem.contains("unexpected leader epoch") {
                 return oracle.exempt(.ambiguousEpoch)
             }
-            guard !file.isDerived else { continue }
-            guard let id = file.partition, !file.isMetadata else { return oracle.exempt(.damagedNodeFile) }
-            let state = newest?.topic(named: id.topic)?.partitions[id.partition]
-            let isQuarantined = node.machine.broker?.partitions.contains { $0.id == id } == false
-            if isQuarantined, state?.leader == NodeId.none || state?.isRecovering == true {
-                return oracle.exempt(.quarantinedLastLeader)
-            }
+            if !file.isDerived, file.partition == nil || file.isMetadata { return oracle.exempt(.damagedNodeFile) }
         }
         oracle.recordViolation(problem)
     }

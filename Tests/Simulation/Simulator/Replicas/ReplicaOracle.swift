@@ -60,6 +60,8 @@ final class ReplicaOracle {
     private final class Tracked: ReadLog {
         let partition: Partition
         var leading: (epoch: LeaderEpoch, highWatermark: Offset)?
+        /// The log start offset that was last checked. A check visits all nodes, so it is not repeated.
+        var checkedStart = Offset.zero
 
         init(_ partition: Partition) {
             self.partition = partition
@@ -172,8 +174,9 @@ final class ReplicaOracle {
         raiseHighWatermark(key, by: partition)
         if partition.log.configuration.isCompacted { compactedTopics.insert(partition.id.topic) }
         if !isCompacted(partition.id.topic) {
-            if !node.incompleteLogs.contains(partition.id) {
-                oracle.checkLogStart(partition.id, at: partition.log.startOffset.rawValue, by: node.plan.name)
+            if partition.log.startOffset != replica.checkedStart, !node.incompleteLogs.contains(partition.id) {
+                replica.checkedStart = partition.log.startOffset
+                oracle.checkLogStart(partition.id, at: replica.checkedStart.rawValue, by: node.plan.name)
             }
             dropTruncated(replica)
         }
