@@ -59,7 +59,7 @@ final class ClusterNode {
     private var operationCounts: [String: Int] = [:]
     /// When the node last could not do its background work in time.
     private var disturbedAt: Int64 = 0
-    /// Partitions as they were at the last start.
+    /// The partitions and the metadata log as they were at the last start.
     private(set) var backups: [String: Directory] = [:]
     /// A move between log directories was requested, so a fault may take both offline.
     var moves = false
@@ -90,8 +90,8 @@ final class ClusterNode {
         restartsAt = nil
         machine.disk.faults.clearCrash()
         fileChange.take()?()
-        backups = Dictionary(
-            uniqueKeysWithValues: partitionDirectories.map { ($0, machine.disk.backup($0) ?? Directory()) })
+        let logs = partitionDirectories + [plan.directories[0] + "/__cluster_metadata-0"]
+        backups = Dictionary(uniqueKeysWithValues: logs.map { ($0, machine.disk.backup($0) ?? Directory()) })
         startCount += 1
         quarantinedLogs = []
         simulator.addTrace("START \(plan.name)")

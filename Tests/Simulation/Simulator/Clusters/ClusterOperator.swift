@@ -18,6 +18,8 @@ final class ClusterOperator: ClusterClientProcess {
     var retryPeriod: Int64 = 20_000_000_000
     /// The topics that `create` has requested.
     private(set) var topics: [NewTopic] = []
+    /// Whether the last attempt of the last finished operation succeeded.
+    private(set) var hasSucceeded = false
     private var waiting: [ClusterOperation] = []
     private var isInFlight = false
     private lazy var group = CoordinatorClient(client, key: ClusterGroup.id)
@@ -65,6 +67,7 @@ final class ClusterOperator: ClusterClientProcess {
             guard isOver, error != nil || random?.chance(20) != true else {
                 return onLoop(after: 300_000_000) { self.attempt(operation, until: end) }
             }
+            hasSucceeded = error == nil
             finish(operation)
             isInFlight = false
             next()

@@ -1,7 +1,9 @@
 // The disk faults of `SimulatedCluster`.
 
 import Basics
+import Bytes
 import Log
+import Records
 
 extension SimulatedCluster {
     func wipe(_ node: ClusterNode, duration: Int64) {
@@ -80,7 +82,7 @@ extension SimulatedCluster {
             node.kill(power: false, loses: false, downFor: duration)
         }
         node.changeFilesBeforeStart { [self] in
-            if random.chance(10) { return restoreExpiredSegments(of: node) }
+            if random.chance(15) { return restoreExpiredSegments(of: node) }
             // Most damage to these files ends the run, so it is rare.
             let includesNodeFiles = random.chance(20) && mayLoseMetadata(node)
             let damage = FileDamage(on: node, random: random) { file in
@@ -109,19 +111,29 @@ extension SimulatedCluster {
         // The broker believes a transaction index, so only the tools can correct one (recovery.md#limits).
         guard file.role == ".txnindex" || random.chance(25) else { return }
         do {
+            let isAmbiguous =
+                file.role == LeaderEpochs.fileName && epochConflictCount(of: partition, in: file, on: node) == 1
             let damageCount = try LogTools.repair(
                 partition, in: file.logDirectory, on: node.machine, mode: random.pick([.dropDamaged, .truncate]))
-            if file.role == LeaderEpochs.fileName, damageCount == 1 { oracle.exempt(.ambiguousEpoch) }
+            if isAmbiguous, damageCount == 1 { oracle.exempt(.ambiguousEpoch) }
         } catch {
             oracle.recordViolation("log repair fails on \(partition) of \(node.plan.name): \(error)")
+        }
+    }
+
+    /// The number of batches for which the leader epoch checkpoint `file` lists another epoch.
+    private func epochConflictCount(of partition: TopicPartition, in file: StoredFile, on node: ClusterNode) -> Int {
+        let listed = try? LeaderEpochs(reading: "\(file.logDirectory)/\(partition)", fileSystem: node.machine.disk)
+        return RecordBatchSequence(ByteSlice(node.log(of: partition))).count { batch in
+            listed?.epoch(at: batch.header.baseOffset).map { $0 != batch.header.leaderEpoch } ?? false
         }
     }
 
     /// Puts back the segments that the node has deleted since its last start, as a copy in two passes would.
     private func restoreExpiredSegments(of node: ClusterNode) {
         let disk = node.machine.disk
-        for directory in node.partitionDirectories {
-            guard let backup = node.backups[directory],
+        for (directory, backup) in node.backups.sorted(by: { $0.key < $1.key }) {
+            guard
                 backup.content(of: "partition.metadata") == disk[directory + "/partition.metadata"],
                 let first = disk.files(in: directory).first(where: { $0.hasSuffix(".log") })?.dropLast(".log".count)
             else { continue }

@@ -51,9 +51,9 @@ extension SimulatedCluster {
         let id = NodeId(node.plan.id)
         // A controller that has just started may still be about to join.
         _ = step(seconds: 2) { false }
-        guard currentVoters()?.contains(id) == true else { return }
+        guard let before = currentVoters(), before.count > 1, before.contains(id) else { return }
         removeFromQuorum(node)
-        guard currentVoters()?.contains(id) == false else { return }
+        guard administrator.hasSucceeded, !administrator.isBusy else { return }
         _ = step(milliseconds: random.number(in: 0...3000)) { false }
         if currentVoters()?.contains(id) == true {
             return oracle.recordViolation("S3 \(node.plan.name) was removed from the quorum, but votes again")
