@@ -98,6 +98,7 @@ extension Quorum {
             // The new set takes effect before it is committed, so it cannot be undone if it has no working majority.
             let following = remaining.voters.count { $0.key == local || isFollowing($0.key, now: now) }
             guard remaining.isMajority(following) else { throw .timedOut }
+            Coverage.mark("quorum: remove a voter")
             return remaining
         case .update(let voter):
             guard voters.containsExactly(voter.key) else { throw .voterNotFound }

@@ -165,6 +165,13 @@ final class ClusterNode {
     func replace(_ directory: String, downFor duration: Int64) {
         kill(power: false, loses: true, downFor: duration)
         simulator.addTrace("NEW DISK \(plan.name) \(directory)")
+        // The target of an unfinished move remembers the log, so the node reports its loss.
+        for path in partitionDirectories where path.hasPrefix(directory + "/") {
+            guard let partition = StoredFile(path + "/partition.metadata").partition,
+                futureReplicaFiles.contains(where: { $0.contains("/\(partition).") })
+            else { continue }
+            incompleteLogs.insert(partition)
+        }
         machine.replace(directory)
         onFileOperation = nil
     }

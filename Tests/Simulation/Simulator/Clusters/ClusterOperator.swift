@@ -201,6 +201,7 @@ final class ClusterOperator: ClusterClientProcess {
             let voters = quorum.replicas.filter(\.isVoter)
             guard voters.count > 1, let voter = voters.first(where: { $0.node == id }) else { return completion(nil) }
             let request = RemoveRaftVoterRequest {
+                $0.clusterId = nil
                 $0.voterId = id.rawValue
                 $0.voterDirectoryId = voter.directory
             }

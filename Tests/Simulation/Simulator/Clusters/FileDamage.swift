@@ -4,7 +4,7 @@ import Basics
 import Log
 
 struct FileDamage {
-    enum Kind: CaseIterable { case missing, truncated, flipped }
+    enum Kind: CaseIterable { case missing, truncated, zeroed, flipped }
 
     let path: String
     private let kind: Kind
@@ -19,13 +19,18 @@ struct FileDamage {
         // A node reads its metadata log whole at each start, so those files have fewer ways to mislead it.
         guard let role = random.pick(Set(files.map(\.role)).sorted(), weight: { $0.hasPrefix("metadata") ? 1 : 4 })
         else { return nil }
-        path = random.pick(files.filter { $0.role == role }).path
-        kind = random.pick([.missing, .truncated, .flipped, .flipped])
+        // The oldest file of a log decides retention, and the newest recovery.
+        let paths = files.filter { $0.role == role }.map(\.path)
+        let directory = StoredFile(random.pick(paths)).directory
+        let siblings = paths.filter { StoredFile($0).directory == directory }
+        path = random.pick([siblings[0], siblings[0], siblings[siblings.count - 1], random.pick(siblings)])
+        kind = random.pick([.missing, .truncated, .zeroed, .flipped, .flipped])
     }
 
     func apply(to machine: Machine, random: RandomStream) {
         guard var bytes = machine.disk[path] else { preconditionFailure("\(path) must exist") }
-        var position = random.number(in: 0...bytes.count - 1)
+        // The last entry of a file is read most often.
+        var position = random.number(in: (random.chance(50) ? 0 : max(0, bytes.count - 16))...bytes.count - 1)
         var bit = random.number(in: 0...7)
         // A parser notices most flips in a text file, but not those that turn one digit into another.
         let digits = bytes.indices.filter { (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(bytes[$0]) }
@@ -37,6 +42,7 @@ struct FileDamage {
         switch kind {
         case .missing: return machine.disk.lose(path)
         case .truncated: bytes.removeSubrange(position...)
+        case .zeroed: for index in bytes.indices where index / 512 == position / 512 { bytes[index] = 0 }
         case .flipped: bytes[position] ^= 1 << UInt8(bit)
         }
         machine.disk[path] = bytes
@@ -54,6 +60,7 @@ struct StoredFile {
     }
 
     var logDirectory: String { "/" + parts[0] }
+    var directory: String { "/" + parts.dropLast().joined(separator: "/") }
     /// Nil unless the file is in the directory of a current replica, or of the metadata log.
     var partition: TopicPartition? { parts.count == 3 ? LogDirectory.partition(named: String(parts[1])) : nil }
     var isMetadata: Bool { parts.count > 1 && parts[1].hasPrefix("__cluster_metadata") }
