@@ -35,6 +35,10 @@ extension Controller {
                     })
             }
             guard update.maxVersionLevel != current, !isKraftVersion else { continue }
+            // Nothing maintains the eligible replicas at level 0, so they could lack records once it is raised again.
+            if update.feature == Controller.elrFeatureName, update.maxVersionLevel == 0 {
+                records.append(VersionedRecord(.clearElr(ClearElrRecord()), version: 0))
+            }
             let record = FeatureLevelRecord {
                 $0.name = update.feature
                 $0.featureLevel = update.maxVersionLevel

@@ -48,6 +48,15 @@ import Testing
         #expect(cluster.controller.updateFeatures(request).response.errorCode == .none)
     }
 
+    @Test func `disabling eligible leader replicas clears them`() throws {
+        var cluster = try ReplicatedCluster()
+        try cluster.create([[1, 2]], ["min.insync.replicas": "2"])
+        cluster.fence(2)
+        #expect(try cluster.partition().eligibleLeaders == ids(2))
+        cluster.commit(cluster.controller.updateFeatures(update("eligible.leader.replicas.version", 0, 2)).records)
+        #expect(try cluster.partition().eligibleLeaders.isEmpty)
+    }
+
     @Test func `a feature can be downgraded where allowed and upgraded again`() throws {
         var controller = try controller()
         for (level, upgradeType) in [(Int16(0), Int8(2)), (1, 1)] {
