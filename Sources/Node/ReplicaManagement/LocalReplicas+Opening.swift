@@ -222,7 +222,8 @@ extension LocalReplicas {
         try restoreCleanedOffset(checkpoints.cleanedOffsets[id], of: log, in: directory)
         logRecovery(loader.recovery, of: log)
         let previous = PreviousLogState(
-            fingerprint: checkpoints.fingerprints?[id], recoveryPoint: checkpoints.previousEnd(of: id),
+            fingerprint: checkpoints.fingerprints?[id],
+            recoveryPoint: checkpoints.previousEnd(of: id, logEnd: log.endOffset),
             isCompacted: configuration.isCompacted || checkpoints.cleanedOffsets[id] != nil, missing: knownMissing,
             startOffset: checkpoints.startOffsets[id])
         let isEndUncertain =

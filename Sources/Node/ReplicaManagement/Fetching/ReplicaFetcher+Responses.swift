@@ -185,6 +185,7 @@ extension ReplicaFetcher {
     ) {
         Coverage.mark("follower: truncate a diverged log")
         let before = entry.replica.log.endOffset
+        let start = entry.replica.log.startOffset
         let committed = entry.replica.highWatermark
         followed[id]?.isTruncating = true
         entry.replica.truncate(
@@ -195,8 +196,8 @@ extension ReplicaFetcher {
                     ("partition", "\(entry.replica.id)"), ("leader", "\(fetcher.leader)"), ("from", "\(before)"),
                     ("to", "\(end)"),
                 ]
-                // This happens only after an unclean election.
-                if end < committed {
+                // This happens only after an unclean election. Offsets below the log start offset have no records.
+                if max(end, start) < committed {
                     fetcher.service.node.logger.warning(
                         "replica",
                         message:

@@ -258,9 +258,11 @@ package final class LogDirectory: Sendable {
         package var lacksRecoveryPoints: Bool { unreadable.contains { $0.name == LogDirectory.recoveryPoints } }
 
         /// The offset that the log of `partition` must still reach. Only a reboot excuses the loss of unsynced records
-        /// below the high watermark.
-        package func previousEnd(of partition: TopicPartition) -> Offset {
-            max(previousEnds[partition] ?? .zero, unsynced == .present ? highWatermarks[partition] ?? .zero : .zero)
+        /// below the high watermark. A high watermark up to `logEnd` proves nothing: a follower that skips ahead writes it
+        /// before its new log start offset.
+        package func previousEnd(of partition: TopicPartition, logEnd: Offset = .zero) -> Offset {
+            let committed = unsynced == .present ? highWatermarks[partition] ?? .zero : .zero
+            return max(previousEnds[partition] ?? .zero, committed > logEnd ? committed : .zero)
         }
 
         /// The recovery points, or the high watermarks if those are lost.

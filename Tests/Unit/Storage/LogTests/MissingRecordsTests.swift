@@ -74,6 +74,21 @@ import Testing
         #expect(try openLog(directory.path).log.missing(since: known) == nil)
     }
 
+    @Test(arguments: [(0, nil), (150, "0-149")] as [(Int64, String?)])
+    func `an empty log at its high watermark has skipped ahead, unless it was synced that far`(
+        recoveryPoint: Int64, missing: String?
+    ) throws {
+        let log = try openLog(directory.path, startOffset: Offset(150)).log
+        var checkpoints = LogDirectory.Checkpoints()
+        checkpoints.unsynced = .present
+        checkpoints.highWatermarks[log.partition] = log.endOffset
+        checkpoints.recoveryPoints[log.partition] = Offset(recoveryPoint)
+        let known = PreviousLogState(
+            fingerprint: nil, recoveryPoint: checkpoints.previousEnd(of: log.partition, logEnd: log.endOffset),
+            isCompacted: false, missing: nil, startOffset: .zero)
+        #expect(try log.missing(since: known)?.description == missing)
+    }
+
     @Test func `another log of the same length is missing as a whole`() throws {
         var known = remember(try filled())
         known.fingerprint?.digest ^= 1
