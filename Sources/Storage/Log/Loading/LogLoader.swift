@@ -641,8 +641,11 @@ package struct LogLoader {
         let emptyEpochs = epochs.entries.filter { $0.start == end }
         var scanned = scannedEpochs
         if let first = scanned.entries.first { epochs.truncate(to: first.start) }
-        // The log start offset may be inside a batch, in which case the first epoch starts at that offset.
-        if epochs.entries.isEmpty { scanned.trim(to: start) }
+        if epochs.entries.isEmpty {
+            // The first epoch keeps a listed start below the log start offset, as in `removeBelowStart`.
+            let listed = written?.entries.first { $0.epoch == scanned.epoch(at: start) }
+            scanned.trim(to: min(start, listed?.start ?? start))
+        }
         for entry in scanned.entries + emptyEpochs where entry.epoch > epochs.latest ?? .none {
             epochs.begin(entry.epoch, at: entry.start)
         }

@@ -33,6 +33,16 @@ import Testing
         #expect(try readAll(again, from: Offset(4)) == ["e", "f"])
     }
 
+    @Test func `the first epoch keeps its start when its segment is scanned`() throws {
+        let directory = Directory()
+        let log = try openLog(directory.path).log
+        _ = try log.append([try makeBatch(["a", "b"])], epoch: 1)
+        _ = try log.append([try makeBatch(["c", "d", "e"])], epoch: 2)
+        try log.close()
+        let again = try openLog(directory.path, startOffset: Offset(4)).log
+        #expect(again.epochs == Self.epochs((2, 2)))
+    }
+
     @Test func `an empty epoch is replaced by the epoch of the batch at the log start`() throws {
         let directory = Directory()
         let log = try openLog(directory.path).log
