@@ -207,7 +207,7 @@ package struct MetadataLoader: Sendable {
         let verification = try LogVerification(
             directory: store.directory, fileSystem: directory.fileSystem, recoveryPoint: recoveryPoint,
             isClean: directory.isClean, maxEpoch: maxEpoch)
-        if let truncation = try verification.run() {
+        if let truncation = try verification.run(snapshotEnd: snapshot) {
             logger.warning(
                 "metadata", message: "truncated the metadata log: its tail was not synced before the last shutdown",
                 fields: [

@@ -1,9 +1,10 @@
-// Compares a log's leader epochs with its batches, and derives the correct ones. Performs no I/O.
+// Compares a log's leader epochs with its batches, and derives the correct ones.
 //
 // Neither `leader-epoch-checkpoint` nor a batch's epoch has a checksum. The batches win, unless their epochs decrease or
 // a single one disagrees. That batch then counts as damaged (`SegmentWalk`).
 
 import Basics
+import Environment
 import Records
 
 struct EpochRebuilder {
@@ -49,5 +50,25 @@ struct EpochRebuilder {
             epochs.recordIfNewer(entry.epoch, at: entry.start)
         }
         return epochs
+    }
+}
+
+extension LeaderEpochs {
+    /// Reads the segments at `bases`. Returns the epochs of their batches if this list is wrong, and nil if a batch is.
+    /// An unlisted epoch above `maxEpoch` shows a wrong batch.
+    func corrected(
+        by bases: [Offset], in directory: String, fileSystem: any FileSystem, maxEpoch: LeaderEpoch = LeaderEpoch(.max)
+    ) throws(StorageError) -> LeaderEpochs? {
+        var rebuilder = EpochRebuilder(self, start: entries.first?.start ?? .zero)
+        for base in bases {
+            let (file, size) = try fileSystem.storage.openWithSize(
+                directory + "/" + SegmentFiles.name(base, kind: .log))
+            var scanner = SegmentScanner(file, offset: base, fileSize: size)
+            while let batch = try scanner.next() {
+                guard batch.header.leaderEpoch <= max(maxEpoch, latest ?? .none) else { return nil }
+                rebuilder.add(batch.header)
+            }
+        }
+        return rebuilder.correcting(self)
     }
 }

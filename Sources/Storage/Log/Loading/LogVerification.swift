@@ -9,8 +9,8 @@ import Bytes
 package import Environment
 import Records
 
-/// Reads the whole log and decides whether it can be loaded. It only truncates a torn write, and corrects the leader
-/// epoch checkpoint.
+/// Reads the whole log and decides whether it can be loaded. It only truncates a torn write, corrects the leader
+/// epoch checkpoint, and removes leftover segments.
 package struct LogVerification {
     /// Describes a torn write that was truncated.
     package struct Truncation: Hashable, Sendable {
@@ -56,10 +56,20 @@ package struct LogVerification {
     }
 
     /// Reads every segment and truncates an unsynced torn write. Throws `.corrupt` for any other damage.
-    package func run() throws(StorageError) -> Truncation? {
+    ///
+    /// A snapshot has the records below `snapshotEnd`. Segments before a gap in that range had expired, and remain from
+    /// an incremental copy of the directory.
+    package func run(snapshotEnd: Offset = .zero) throws(StorageError) -> Truncation? {
         let bases = try LogVerification.segments(in: directory, fileSystem: fileSystem)
         guard var end = bases.first else { return nil }
         for (index, base) in bases.enumerated() {
+            if end < base, base <= snapshotEnd {
+                Coverage.mark("startup: remove expired metadata segments")
+                for expired in bases[..<index] {
+                    try fileSystem.storage.remove(directory + "/" + SegmentFiles.name(expired, kind: .log))
+                }
+                return try run(snapshotEnd: snapshotEnd)
+            }
             let path = directory + "/" + SegmentFiles.name(base, kind: .log)
             let (file, size) = try fileSystem.storage.openWithSize(path, mode: .update)
             let found =
@@ -67,11 +77,14 @@ package struct LogVerification {
                 ? try scan(file, from: base, size: size) : Scan(position: 0, end: end, cause: .badOffset(base))
             end = found.end
             guard let cause = found.cause else { continue }
-            if case .badEpoch = cause, let corrected = try correctedEpochs(of: bases) {
+            if case .badEpoch = cause,
+                let corrected = try epochs.corrected(
+                    by: bases, in: directory, fileSystem: fileSystem, maxEpoch: maxEpoch)
+            {
                 try corrected.write(to: directory, fileSystem: fileSystem)
                 var verification = self
                 verification.epochs = corrected
-                return try verification.run()
+                return try verification.run(snapshotEnd: snapshotEnd)
             }
             let tornWrite = Truncation(
                 path: path, position: found.position, byteCount: size - found.position, offset: end, cause: cause)
@@ -83,21 +96,6 @@ package struct LogVerification {
                 reason: "the log ends at offset \(end), but it had been synced up to offset \(recoveryPoint)")
         }
         return nil
-    }
-
-    /// Returns the epochs of the batches if the checkpoint is wrong, and nil if a batch is.
-    private func correctedEpochs(of bases: [Offset]) throws(StorageError) -> LeaderEpochs? {
-        var rebuilder = EpochRebuilder(epochs, start: epochs.entries.first?.start ?? .zero)
-        for base in bases {
-            let (file, size) = try fileSystem.storage.openWithSize(
-                directory + "/" + SegmentFiles.name(base, kind: .log))
-            var scanner = SegmentScanner(file, offset: base, fileSize: size)
-            while let batch = try scanner.next() {
-                guard batch.header.leaderEpoch <= max(maxEpoch, epochs.latest ?? .none) else { return nil }
-                rebuilder.add(batch.header)
-            }
-        }
-        return rebuilder.correcting(epochs)
     }
 
     private struct Scan {

@@ -21,6 +21,8 @@ package struct LogCheck {
     var fingerprintStart = Offset.zero
     var report = LogReport()
     var epochs = LeaderEpochs()
+    /// The epochs of the batches, once they have proved the checkpoint wrong.
+    private var correctedEpochs: LeaderEpochs?
     private var producers = ProducerStates()
     /// By producer ID.
     private var lastMarkers: [Int64: Offset] = [:]
@@ -58,6 +60,19 @@ package struct LogCheck {
     }
 
     package mutating func run() throws(StorageError) -> LogReport {
+        var second = self
+        try checkFiles()
+        // A walk sees one segment, so it blames a batch at the edge although the checkpoint contradicts its neighbor too.
+        let blamesEpoch = report.findings.contains { if case .badEpoch? = $0.damage?.cause { true } else { false } }
+        guard blamesEpoch, !isBrokerRunning,
+            let corrected = try epochs.corrected(by: segments.map(\.base), in: directory, fileSystem: fileSystem)
+        else { return report }
+        second.correctedEpochs = corrected
+        try second.checkFiles()
+        return second.report
+    }
+
+    private mutating func checkFiles() throws(StorageError) {
         let entries = try fileSystem.storage.entries(directory)
         let files = entries.filter { !$0.isDirectory }.compactMap { SegmentFiles.parse($0.name) }
         let bases = files.filter { $0.kind == .log }.map(\.base).sorted()
@@ -83,7 +98,6 @@ package struct LogCheck {
         computeCountsAfterDamage()
         if let first = segments.firstIndex(where: { $0.base == fingerprintStart }) { segments.removeFirst(first) }
         if only == nil { report.fingerprint = LogFingerprint(segments, end: report.end, lastChecksum: lastChecksum) }
-        return report
     }
 
     private mutating func checkSwap() throws(StorageError) {
@@ -129,7 +143,7 @@ package struct LogCheck {
         let bound = min(next ?? Offset(.max), base + Int64(Int32.max) + 1)
         var walk = SegmentWalk(
             file, start: SegmentWalk.Start(position: 0, nextOffset: base), end: size, bound: bound,
-            epochs: epochs, epochsEnd: report.epochsEnd)
+            epochs: correctedEpochs ?? epochs, epochsEnd: report.epochsEnd)
         var found = ScannedBatches()
         if report.segments > 0, report.end < base { report.gaps.append(report.end..<base) }
         report.segments += 1

@@ -186,13 +186,15 @@ import Testing
         #expect(again.epochs.entries.map(\.start) == [.zero])
     }
 
-    @Test func `a readable epoch checkpoint that contradicts the batches is rebuilt`() throws {
-        let expected = try write().epochs
+    @Test(arguments: [3, 1])
+    func `a readable epoch checkpoint that contradicts the batches is rebuilt`(batchesBeforeRoll: Int64) throws {
+        let log = try write()
+        let expected = log.epochs
         var wrong = expected
-        wrong.begin(LeaderEpoch(4), at: Offset(20))
+        wrong.begin(LeaderEpoch(4), at: log.view.active.base + -batchesBeforeRoll)
         try wrong.write(to: directory, fileSystem: files)
         #expect(try check().findings.map(\.kind) == [.leaderEpochs])
-        try repair(nil)
+        try repair(.dropDamaged)
         #expect(try LeaderEpochs(reading: directory, fileSystem: files) == expected)
         try expectOpens(Array(0..<40), end: Offset(40))
     }
