@@ -11,11 +11,14 @@ import growth_fetch
 import growth_index
 import growth_replicas
 import growth_state
+import growth_uptime
 import log
 import measuring
 from growth_case import Case
 
-CASES: list[Case] = [*growth_index.CASES, *growth_replicas.CASES, *growth_fetch.CASES, *growth_state.CASES, *growth_cli.CASES]
+CASES: list[Case] = [
+    *growth_index.CASES, *growth_replicas.CASES, *growth_fetch.CASES, *growth_state.CASES, *growth_uptime.CASES,
+    *growth_cli.CASES]
 # The time after which a case starts no further round.
 CASE_SECONDS = 20
 

@@ -78,7 +78,7 @@ final class SharePartitionLeader {
     private var lastRead = Instant(nanoseconds: .min)
     /// Until this time, the last successful write proves that no other broker leads the partition.
     private var confirmedUntil = Instant(nanoseconds: .min)
-    private var appendWatch: Partition.WatchToken?
+    private lazy var appendWatch = HighWatermarkWatch(replica, on: loop) { [weak self] in self?.handleAppend() }
     lazy var deadLetters = DeadLetterWriter(self)
     /// Nil unless the topic names the group in `martlet.queue.groups`, or is its queue.
     private(set) var retention: QueueRetention?
@@ -584,15 +584,7 @@ final class SharePartitionLeader {
     }
 
     /// Wakes the group's fetches when the high watermark advances.
-    func watchAppends() {
-        guard appendWatch == nil, !isClosed else { return }
-        let owner = Confined(self, to: loop)
-        let onAppend: @Sendable () -> Void = {
-            owner.confinement.post { owner.value.handleAppend() }
-        }
-        appendWatch = replica.watch(above: replica.highWatermark, notify: onAppend)
-        if appendWatch == nil { onAppend() }
-    }
+    func watchAppends() { appendWatch.start(above: replica.highWatermark) }
 
     /// Makes a queue's new records deliverable. Must not run while the cursor dispatches.
     func advanceEnd() {
@@ -603,8 +595,6 @@ final class SharePartitionLeader {
     }
 
     private func handleAppend() {
-        guard !isClosed else { return }
-        appendWatch = nil
         advanceEnd()
         group.serveParked()
         guard hasBackgroundWork else { return }
@@ -689,8 +679,7 @@ final class SharePartitionLeader {
         retention?.close()
         group.localGroups.preloader.finishLoading(stateKey)
         timer.cancel()
-        if let appendWatch { replica.unwatch(appendWatch) }
-        appendWatch = nil
+        appendWatch.close()
         let pending = inFlightCompletions + inFlightStores + pendingCompletions + pendingStores
         inFlightStores = []
         pendingStores = []

@@ -58,7 +58,9 @@ final class QueueLog {
     private(set) var earlyDeliveryEnd: Int64 = 0
     /// A queue may read up to this offset, beyond `end`, because its share partition withholds the open transactions.
     var cursorEnd: Int64 = 0
-    private var growthWatch: Partition.WatchToken?
+    private lazy var growthWatch = HighWatermarkWatch(replica, on: engine.loop) { [engine, id = queue.id] in
+        engine.leaders.markDue(id)
+    }
     private var isSyncScheduled = false
     private var unsyncedBatchCount = 0
     private var lastBestEffortAppend = Instant(nanoseconds: .min)
@@ -203,18 +205,7 @@ final class QueueLog {
     }
 
     /// Wakes the queue when the log grows beyond `offset`.
-    func watch(above offset: Int64) {
-        guard growthWatch == nil else { return }
-        let owner = Confined(self, to: engine.loop)
-        let onGrowth: @Sendable () -> Void = {
-            owner.confinement.post {
-                owner.value.growthWatch = nil
-                owner.value.engine.leaders.markDue(owner.value.queue.id)
-            }
-        }
-        growthWatch = replica.watch(above: Offset(offset), notify: onGrowth)
-        if growthWatch == nil { onGrowth() }
-    }
+    func watch(above offset: Int64) { growthWatch.start(above: Offset(offset)) }
 
     // MARK: Reading
 
@@ -372,6 +363,6 @@ final class QueueLog {
     func close() {
         waitingReads = []
         evictAll()
-        if let growthWatch = growthWatch.take() { replica.unwatch(growthWatch) }
+        growthWatch.close()
     }
 }
