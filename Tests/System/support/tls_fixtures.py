@@ -1,4 +1,5 @@
 """Fixtures and helpers that test_tls.py shares with other tests."""
+import functools
 import subprocess
 
 import pytest
@@ -12,15 +13,22 @@ def openssl(directory, *args):
     subprocess.run(["openssl", *map(str, args)], cwd=directory, check=True, capture_output=True)
 
 
+@functools.cache
+def rsa_key(owner):
+    """Generating a key is slow, and pytest runs a fixture again for each module that imports it."""
+    return subprocess.run(["openssl", "genrsa", "2048"], check=True, capture_output=True).stdout
+
+
 @pytest.fixture(scope="session")
 def certificates(tmp_path_factory):
     """A directory with a test CA, and with broker and client certificates in both PEM and PKCS#12 format."""
     directory = tmp_path_factory.mktemp("certificates")
-    openssl(directory, "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", 90, "-subj", "/CN=test-ca", "-keyout", "ca.key",
-            "-out", "ca.pem")
+    for name in ("ca", "broker", "client"):
+        (directory / f"{name}.key").write_bytes(rsa_key(name))
+    openssl(directory, "req", "-x509", "-key", "ca.key", "-days", 90, "-subj", "/CN=test-ca", "-out", "ca.pem")
     for name in ("broker", "client"):
-        openssl(directory, "req", "-newkey", "rsa:2048", "-nodes", "-subj", f"/CN={name}/OU=ops", "-addext",
-                "subjectAltName=DNS:localhost,IP:127.0.0.1", "-keyout", f"{name}.key", "-out", f"{name}.csr")
+        openssl(directory, "req", "-new", "-key", f"{name}.key", "-subj", f"/CN={name}/OU=ops", "-addext",
+                "subjectAltName=DNS:localhost,IP:127.0.0.1", "-out", f"{name}.csr")
         openssl(directory, "x509", "-req", "-in", f"{name}.csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial",
                 "-copy_extensions", "copy", "-days", 90, "-out", f"{name}.crt")
         (directory / f"{name}.pem").write_text((directory / f"{name}.crt").read_text() + (directory / f"{name}.key").read_text())
