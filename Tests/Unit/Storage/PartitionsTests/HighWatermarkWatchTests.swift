@@ -15,7 +15,7 @@ import Testing
         let replica: Partition
         let loop: any EventLoop
         private(set) var wakeupCount = 0
-        lazy var watch = HighWatermarkWatch(replica, on: loop) { [unowned self] in
+        lazy var watch: HighWatermarkWatch = HighWatermarkWatch(replica, on: loop) { [unowned self] in
             wakeupCount += 1
             watch.start(above: replica.highWatermark)
         }
