@@ -27,6 +27,11 @@ install: ## Install everything that the linters and both test levels need (Debia
 install-libraries: toolchain ## Install the C libraries, after which plain `swift build` and `swift test` work
 	@Tools/scripts/install libraries
 
+# Writes to standard error, so that a benchmark's table can be redirected.
+.PHONY: install-test-tools
+install-test-tools: toolchain
+	@Tools/scripts/install test >&2
+
 .PHONY: toolchain
 toolchain:
 	@Tools/scripts/toolchain
@@ -86,11 +91,11 @@ lint: toolchain ## Lint the Swift, Python and shell code, and type-check the Pyt
 	@Tools/scripts/lint
 
 .PHONY: mutants
-mutants: ## Run the mutation tests: each patch in Tests/Simulation/Mutations must make a seed fail
+mutants: install-test-tools ## Run the mutation tests: each patch in Tests/Simulation/Mutations must make a seed fail
 	@Tools/scripts/mutants
 
 .PHONY: bench
-bench: ## Benchmark the broker against a C baseline; PART=name runs one benchmark (most take up to five minutes)
+bench: install-test-tools ## Benchmark the broker against a C baseline; PART=name runs one benchmark (most take up to five minutes)
 	@Tools/scripts/bench $(PART)
 
 .PHONY: simulate
@@ -124,7 +129,7 @@ ifneq ($(filter commands,$(or $(ONLY),commands)),)
 endif
 
 .PHONY: fuzz
-fuzz: ## Fuzz decoders and parsers, FUZZ_SECONDS seconds each
+fuzz: install-test-tools ## Fuzz decoders and parsers, FUZZ_SECONDS seconds each
 	@FUZZ_SECONDS=$(FUZZ_SECONDS) Tools/scripts/fuzz
 
 .PHONY: docs
