@@ -1,9 +1,11 @@
 // The assertions and small JMS helpers that all test programs share. Classes extend this one to use them without a qualifier,
 // because Java has no static imports from the unnamed package.
+import java.lang.reflect.Field;
 import java.util.*;
 import java.util.concurrent.*;
 import javax.jms.*;
 import org.apache.activemq.ActiveMQMessageConsumer;
+import org.apache.activemq.ActiveMQQueueBrowser;
 import org.apache.activemq.ActiveMQSession;
 
 class Assertions {
@@ -44,11 +46,25 @@ class Assertions {
     }
 
     /** Returns the texts that the browser finds, and closes it. */
-    static List<String> browse(QueueBrowser browser) throws JMSException {
+    static List<String> browse(QueueBrowser browser) throws Exception {
         List<String> texts = new ArrayList<>();
-        for (Object message : Collections.list((Enumeration<?>) browser.getEnumeration())) texts.add(text((Message) message));
+        Enumeration<?> messages = browser.getEnumeration();
+        while (hasMoreElements(messages)) texts.add(text((Message) messages.nextElement()));
         browser.close();
         return texts;
+    }
+
+    /**
+     * ActiveMQ's browser checks first its buffer and then whether the browse has ended. With any broker, it drops the last
+     * messages if they and the end arrive between the two checks. Its dispatch thread takes `semaphore` after each message, so
+     * holding that monitor keeps the end from arriving in the same gap as a message.
+     */
+    private static boolean hasMoreElements(Enumeration<?> messages) throws ReflectiveOperationException {
+        Field semaphore = ActiveMQQueueBrowser.class.getDeclaredField("semaphore");
+        semaphore.setAccessible(true);
+        synchronized (semaphore.get(messages)) {
+            return messages.hasMoreElements();
+        }
     }
 
     static String[] numbers(int count) {
