@@ -42,6 +42,10 @@ import Testing
         Self.expectNoViolations(try Self.scenario("share-groups"), seeds: [1_999_607_210])
     }
 
+    @Test func `a browser sees the confirmed messages behind an open transaction`() throws {
+        Self.expectNoViolations(try Self.scenario("queue-model"), seeds: [7_410_635_044])
+    }
+
     @Test(arguments: TestLevel.seeds(standard: 1, full: 10, from: 0))
     func `the share group scenario exercises offset resets`(block: UInt64) {
         let seeds = block * 40 + 1...block * 40 + 40

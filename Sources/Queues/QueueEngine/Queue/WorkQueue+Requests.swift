@@ -42,6 +42,7 @@ extension WorkQueue {
             append(batch, as: Append(broker: broker, number: number, isBestEffort: isBestEffort), isRetry: false)
             return true
         case .append(let number, let batch, _, _): return admit(batch, number: number, from: broker)
+        case .request(_, let request) where request.observesQueueEnd && store.isCatchingUp: return false
         case .request(let number, let request): return handle(request, reply: Reply(broker: broker, number: number))
         default: preconditionFailure("only appends and requests belong in the request queue")
         }
@@ -56,8 +57,6 @@ extension WorkQueue {
             flush()
             return true
         case .sync, .flush: break
-        // These must see the messages that were confirmed before them.
-        case .count where store.isCatchingUp, .purge where store.isCatchingUp: return false
         case .count:
             // Dispatch first, so that the count excludes expired, overflowing and immediately deliverable messages.
             dispatch()
@@ -177,5 +176,18 @@ extension WorkQueue {
         flush()
         if !gets.isEmpty { wake(at: now) }
         return true
+    }
+}
+
+extension QueueRequest {
+    /// Whether the result would leave out confirmed messages beyond the store's `end`.
+    fileprivate var observesQueueEnd: Bool {
+        switch self {
+        case .count, .purge, .drain: true
+        case .consume(let options): options.isBrowser
+        // These can often be answered from the messages below `end`, and wait by themselves otherwise.
+        case .get, .checkCapacity: false
+        case .sync, .flush, .read, .findMessage, .prepare, .endCommit, .awaitVisible, .commit: false
+        }
     }
 }

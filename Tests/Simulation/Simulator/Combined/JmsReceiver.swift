@@ -8,6 +8,8 @@ final class JmsReceiver {
     let connection: FailoverConnection
     /// Returns true for a dispatched message that must not reach the buffer.
     var intercept: (JmsMessage) -> Bool = { _ in false }
+    /// Runs when a browse ends, or a pull finds no message.
+    var onEmptyDispatch: () -> Void = {}
     var onInterruption: () -> Void = {}
     private var info: ConsumerInfo
     private var buffer: [JmsMessage] = []
@@ -20,7 +22,8 @@ final class JmsReceiver {
         self.connection = connection
         connection.onDispatch = { [self] dispatch in
             isPulling = false
-            if let message = dispatch.message?.body, !intercept(message) { buffer.append(message) }
+            guard let message = dispatch.message?.body else { return onEmptyDispatch() }
+            if !intercept(message) { buffer.append(message) }
         }
         connection.onInterruption = { [self] in
             buffer = []
@@ -59,12 +62,18 @@ final class JmsReceiver {
             lastDelivered = buffer[0].id.brokerSequence
             return buffer.removeFirst()
         }
-        guard info.prefetch == 0, connection.isConnected, !exchange(&isPulling, with: true) else { return nil }
+        guard info.prefetch == 0, connection.isConnected, !isPulling else { return nil }
+        pull(timeout: [-1, 0, 1000][connection.simulator.number(in: 0...2)])
+        return nil
+    }
+
+    /// `timeout` is in milliseconds. -1 returns immediately, and 0 waits forever.
+    func pull(timeout: Int64) {
+        isPulling = true
         var pull = MessagePull()
         pull.consumer = info.consumer
-        pull.timeout = [-1, 0, 1000][connection.simulator.number(in: 0...2)]
+        pull.timeout = timeout
         connection.send(.pull(pull))
-        return nil
     }
 
     /// Redelivers messages from the client's memory, as after a rollback.

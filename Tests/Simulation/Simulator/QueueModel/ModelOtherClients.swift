@@ -112,7 +112,8 @@ final class ModelJmsClients {
         return encoded
     }
 
-    func send(message makeMessage: @escaping () -> ModelMessage) {
+    /// `next` runs after a successful send.
+    func send(message makeMessage: @escaping () -> ModelMessage, then next: @escaping () -> Void) {
         withConnection { [self] connection in
             let message = makeMessage()
             let request = history.beginRequest("JMS send", to: message.queue)
@@ -120,6 +121,7 @@ final class ModelJmsClients {
                 request.end = history.now
                 history.finish([message], as: exception == nil ? .confirmed(at: history.now) : .nacked(at: history.now))
                 idleConnections.append(connection)
+                if exception == nil { next() }
             }
         }
     }
@@ -152,13 +154,83 @@ final class ModelJmsClients {
         }
     }
 
+    private func makeReceiver(
+        of queue: ModelQueue, prefetch: Int, isBrowser: Bool = false, on connection: FailoverConnection
+    ) -> JmsReceiver {
+        var info = ConsumerInfo()
+        info.consumer.number = nextSerial() * 1000
+        info.destination = JmsDestination(.queue, name: queue.plan.name)
+        info.prefetch = Int32(clamping: prefetch)
+        info.isBrowser = isBrowser
+        return JmsReceiver(info, on: connection)
+    }
+
+    private func close(_ receiver: JmsReceiver) {
+        receiver.close { self.idleConnections.append(receiver.connection) }
+    }
+
+    func browse(_ queue: ModelQueue, prefetch: Int) {
+        withConnection { [self] connection in
+            let receiver = makeReceiver(of: queue, prefetch: prefetch, isBrowser: true, on: connection)
+            let request = history.beginRequest("JMS browse", to: queue, mayWaitForMemory: true)
+            var names: Set<String> = []
+            receiver.intercept = { [history, unowned receiver] copy in
+                history.recordBrowsed(copy.text)
+                names.insert(copy.text.messageName)
+                receiver.acknowledge([copy], as: .standard)
+                return true
+            }
+            receiver.onEmptyDispatch = { [self, unowned receiver] in
+                request.end = history.now
+                queue.browses.append((names, request))
+                close(receiver)
+            }
+            receiver.open {}
+        }
+    }
+
+    /// Calls `receiveNoWait` on a new consumer without a prefetch.
+    func poll(_ queue: ModelQueue) {
+        withConnection { [self] connection in
+            let receiver = makeReceiver(of: queue, prefetch: 0, on: connection)
+            let consumer = history.addConsumer(.get, to: queue)
+            let request = history.beginRequest("JMS poll", to: queue, mayWaitForMemory: true)
+            var isInterrupted = false
+            func finishRequest() {
+                guard request.end == .max else { return }
+                request.end = history.now
+                // A message can follow an empty response, because the leader learns later that the pull has ended.
+                connection.after(QueueHistory.latency) { [self] in
+                    consumer.mayHaveLostMessages = isInterrupted
+                    consumer.end(at: history.now)
+                    close(receiver)
+                }
+            }
+            receiver.intercept = { [history] delivered in
+                if let message = history.deliver(delivered.text, to: consumer) {
+                    history.settle(message, as: .ack, by: consumer)
+                }
+                receiver.acknowledge([delivered], as: .standard)
+                finishRequest()
+                return true
+            }
+            receiver.onEmptyDispatch = {
+                queue.counts.append((0, request))
+                finishRequest()
+            }
+            receiver.open {
+                receiver.onInterruption = {
+                    isInterrupted = true
+                    finishRequest()
+                }
+                receiver.pull(timeout: -1)
+            }
+        }
+    }
+
     func consume(_ queue: ModelQueue, prefetch: Int, for duration: Int64) {
         withConnection { [self] connection in
-            var info = ConsumerInfo()
-            info.consumer.number = nextSerial() * 1000
-            info.destination = JmsDestination(.queue, name: queue.plan.name)
-            info.prefetch = Int32(clamping: prefetch)
-            let receiver = JmsReceiver(info, on: connection)
+            let receiver = makeReceiver(of: queue, prefetch: prefetch, on: connection)
             let consumer = history.addConsumer(.subscription(prefetch: prefetch), to: queue)
             receiver.intercept = { [history, unowned receiver] delivered in
                 guard let message = history.deliver(delivered.text, to: consumer) else { return true }
@@ -171,7 +243,7 @@ final class ModelJmsClients {
                 consumer.updateWait(at: history.now)
                 connection.after(duration) { [self] in
                     consumer.end(at: history.now)
-                    receiver.close { self.idleConnections.append(connection) }
+                    close(receiver)
                 }
             }
         }

@@ -60,6 +60,8 @@ final class ModelMessage {
     var outcome = Outcome.unknown
     var deliveries: [Delivery] = []
     var deadAt: Int64?
+    /// When a browser first showed it.
+    var browsedAt: Int64?
     /// When the broker confirmed that it has stored an ack outside a transaction.
     var ackStoredAt: Int64?
 
@@ -142,8 +144,10 @@ final class ModelQueue {
     /// A policy's period lasts from its request until all brokers have its successor.
     var limits: [(limits: QueueLimits, period: Period)] = []
     var removals: [(kind: Removal, period: Period)] = []
-    /// The responses that gave the number of ready messages, including empty gets.
+    /// The responses that gave the number of ready messages, including empty gets and polls.
     var counts: [(count: Int, period: Period)] = []
+    /// The names of the messages that each complete browse has shown.
+    var browses: [(names: Set<String>, period: Period)] = []
     /// The queue is being deleted and declared again.
     var outages: [Period] = []
     var openGroups: [String] = []
@@ -240,6 +244,12 @@ final class QueueHistory {
         message.deliveries[index].settlement = (kind, now)
         consumer.updateWait(at: now)
         simulator.addTrace("\(kind) of \(message.name)")
+    }
+
+    func recordBrowsed(_ body: String) {
+        guard let message = find(body), message.browsedAt == nil else { return }
+        message.browsedAt = now
+        simulator.addTrace("\(message.name) is browsed")
     }
 
     func recordDeadLetter(_ body: String) {

@@ -87,6 +87,7 @@ package final class QueueModelScenario {
     }
 
     private func run() {
+        if plan.hasSlowPool { simulator.maxPoolDelay = 30_000 }
         simulator.pass(seconds: 1)
         amqp.consumeDeadLetters()
         readDeadLetterTopics()
@@ -197,16 +198,32 @@ package final class QueueModelScenario {
         case .kafkaProduce: kafka.produce(makeMessage(in: queue, from: .kafka))
         case .kafkaTransaction: kafka.transact { self.makeMessages(in: self.history.queues, from: .kafkaTransaction) }
         case .shareConsume where !isConsumed && simulator.chance(20): kafka.consume(queue)
-        case .jmsSend where queue.plan.hasJmsClients: jms.send { self.makeMessage(in: queue, from: .publish) }
+        case .jmsSend where queue.plan.hasJmsClients:
+            jms.send {
+                self.makeMessage(in: queue, from: .publish)
+            } then: {
+                self.readBack(queue)
+            }
         case .jmsCommit where queue.plan.hasJmsClients:
             jms.commit {
                 self.makeMessages(in: jmsQueues, from: .commit)
             } then: {
+                self.readBack(queue)
                 self.publish(to: queue)
             }
         case .jmsConsume where queue.plan.hasJmsClients && !isConsumed:
             jms.consume(queue, prefetch: simulator.pick([1, 10, 1000]), for: duration)
         case .consume, .stopReading, .delete, .changePolicy, .shareConsume, .jmsSend, .jmsCommit, .jmsConsume: break
+        }
+    }
+
+    private func readBack(_ queue: ModelQueue) {
+        guard plan.readBackChance > 0, simulator.chance(plan.readBackChance) else { return }
+        // A poll rightly finds nothing if the ready messages belong to another consumer's groups.
+        if queue.plan.hasGroups || simulator.chance(60) {
+            jms.browse(queue, prefetch: simulator.pick([10, 1000]))
+        } else {
+            jms.poll(queue)
         }
     }
 

@@ -90,6 +90,10 @@ struct QueuePlan {
     let largeMessageChance: Int
     /// The percentage of publishes, commits and subscriptions that use STOMP instead of AMQP.
     let stompChance: Int
+    /// The percentage of JMS sends and commits after which the client browses or polls the queue at once.
+    let readBackChance: Int
+    /// Whether disk reads and syncs can take longer than a client's round trip.
+    let hasSlowPool: Bool
     private(set) var settings = [
         "errors.deadletterqueue.auto.create.topics.enable": "true",
         "transaction.abort.timed.out.transaction.cleanup.interval.ms": "2000",
@@ -121,6 +125,8 @@ struct QueuePlan {
         ]
         for (key, value) in defaults where simulator.chance(25) { settings[key] = value }
         stompChance = simulator.pick([0, 30, 70])
+        readBackChance = simulator.pick([0, 30, 100])
+        hasSlowPool = simulator.chance(30)
     }
 
     var hasStompClients: Bool { stompChance > 0 }

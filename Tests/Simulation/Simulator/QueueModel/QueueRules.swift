@@ -2,7 +2,7 @@
 //
 // - Q1: A confirmed message leaves only by a rule that applies to it: an ack, a reject, its TTL, a length limit, a purge
 //   or a deletion. If the queue has dead letters, a discarded message becomes one.
-// - Q2: A confirmed message is in the queue, so purges, gets, counts and length limits see it.
+// - Q2: A confirmed message is in the queue, so purges, gets, polls, browsers, counts and length limits see it.
 // - Q3: A queue with room accepts.
 // - Q4: A waiting consumer is served. One without a prefetch limit loses no message to a TTL or a length limit.
 // - Q5: An aborted, uncommitted, delayed or acknowledged message is not delivered, nor one whose own TTL has passed.
@@ -10,7 +10,7 @@
 // - Q7: A message group has one consumer at a time.
 // - Q8: Every request is answered.
 //
-// Only Q1, Q5 and Q8 apply during a fault.
+// During a fault, only Q1, Q5, Q8 and the part of Q2 about browsers apply.
 
 struct QueueRules {
     private static let latency = QueueHistory.latency
@@ -36,6 +36,7 @@ struct QueueRules {
             checkVisibility(of: message)
             checkDeparture(of: message, among: possible)
             checkRefusal(of: message, among: possible)
+            checkBrowses(for: message)
         }
         let certain = queue.messages.compactMap { message in certainlyReadyTimes(of: message).map { (message, $0) } }
         for (message, times) in certain { checkService(of: message, readyDuring: times) }
@@ -130,7 +131,8 @@ struct QueueRules {
 
     private func checkVisibility(of message: ModelMessage) {
         let name = message.name
-        guard let seenAt = message.deliveries.first?.receivedAt ?? message.deadAt else { return }
+        let sightings = [message.deliveries.first?.receivedAt ?? message.deadAt, message.browsedAt]
+        guard let seenAt = sightings.compactMap(\.self).min() else { return }
         if case .aborted = message.outcome { expect(false, "Q5", "\(name) is aborted, but was seen") }
         if case .nacked(let time) = message.outcome, isCalm(message.sentAt...time) {
             expect(message.deliveries.isEmpty, "Q5", "\(name) is nacked, but was delivered")
@@ -223,6 +225,20 @@ struct QueueRules {
         guard message.group == nil else { return }
         let longestWait = queue.consumers.map { $0.longestIdleWait(during: times) }.max() ?? 0
         expect(longestWait < 2 * latency, "Q4", "\(message.name) is ready beside a waiting consumer")
+    }
+
+    /// Browsers also show unacked messages, so lost deliveries raise no doubt.
+    private func checkBrowses(for message: ModelMessage) {
+        guard let readyAt = message.readyAt, let first = message.deliveries.first else { return }
+        // These enter the queue after their confirmation, and a fault can hold that up.
+        let entersLater = message.delay > 0 || message.source == .kafkaTransaction
+        guard !entersLater || !history.faults.contains(where: { $0.overlaps(message.sentAt...readyAt) }) else { return }
+        // A browser skips an expired message, which a waiting consumer may still receive.
+        let expiry = message.effectiveTtl.map { message.sentAt + Int64($0 - 1) * 1_000_000 } ?? .max
+        for (names, period) in queue.browses where readyAt <= period.start && period.end <= first.earliest {
+            guard !queue.outages.contains(where: { $0.overlaps(period.start...period.end) }) else { continue }
+            expect(names.contains(message.name) || expiry <= period.end, "Q2", "a browser misses \(message.name)")
+        }
     }
 
     // MARK: Rules for several messages
