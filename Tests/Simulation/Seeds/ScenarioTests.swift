@@ -43,7 +43,7 @@ import Testing
     }
 
     @Test func `a browser sees the confirmed messages behind an open transaction`() throws {
-        Self.expectNoViolations(try Self.scenario("queue-model"), seeds: [7_410_635_044])
+        Self.expectNoViolations(try Self.scenario("queue-model"), seeds: [7_410_635_072])
     }
 
     @Test(arguments: TestLevel.seeds(standard: 1, full: 10, from: 0))
