@@ -5,7 +5,9 @@ import pytest
 from amqp_fixtures import amqp, connect, consume, count, declare, drain, make_amqp, publish, pump  # noqa: F401
 from command_line import martlet, read_metrics
 from harness import until
+from jms_fixtures import jms, make_jms  # noqa: F401
 from kafka_helpers import begin_transaction, send, values
+from openwire_client import logged_in
 from pika.exceptions import ChannelClosedByBroker
 
 # ruff: noqa: F811
@@ -48,6 +50,22 @@ def test_later_messages_are_consumed_and_stay_acknowledged_across_a_restart(amqp
     expected = ["open"] * is_committed + ["second"]
     until(lambda: values(amqp, "queue.jobs", isolation="read_committed")[-1:] == ["second"])
     assert drain(channel, "jobs") == expected
+
+
+def test_receive_no_wait_finds_a_message_behind_a_long_transaction_after_a_restart(jms):
+    channel = open_queue(jms)
+    # The new leader needs many reads to pass these records.
+    transaction = begin_transaction(jms)
+    for _ in range(10):
+        for _ in range(20_000):
+            transaction.produce("queue.jobs", "x" * 200)
+        assert transaction.flush(90) == 0
+    publish(channel, "jobs", "confirmed")
+    restart(jms)
+    client = logged_in(jms.jms_port)
+    client.post_subscription("jobs", prefetch=0)
+    delivery = client.pull(timeout=-1).receive()
+    assert delivery is not None and delivery.content == b"confirmed"
 
 
 def test_a_purge_and_a_conditional_deletion_see_later_messages(amqp):
