@@ -80,26 +80,46 @@ class DocumentedCluster(Cluster):
         self.run(commands)
 
 
-class Load:
-    """A producer and a group consumer that run continuously and can be switched to new connection settings."""
+class ClientThread(threading.Thread):
+    """Runs `work(stopped)` until `stop` sets that event, and appends an exception to `problems`."""
 
-    def __init__(self, properties):
-        self.sent, self.read, self.problems = [], [], []
-        self.properties = properties
+    def __init__(self, work, problems):
+        super().__init__()
+        self.work, self.problems = work, problems
         self.stopped = threading.Event()
-        self.threads = [threading.Thread(target=self.run_until_stopped, args=(work,)) for work in (self.produce, self.consume)]
-        for thread in self.threads:
-            thread.start()
+        self.start()
 
-    def run_until_stopped(self, work):
+    def run(self):
         try:
-            while not self.stopped.is_set():
-                work(self.properties)
+            self.work(self.stopped)
         except Exception as problem:  # noqa: BLE001
             self.problems.append(problem)
 
-    def produce(self, properties):
-        producer = Producer(properties | {"enable.idempotence": True, "linger.ms": 5, "message.timeout.ms": 60_000})
+    def stop(self):
+        self.stopped.set()
+        self.join(90)
+        assert not self.is_alive()
+
+
+class Load:
+    """A producer of consecutive numbers and a group consumer, which can be restarted with new connection settings."""
+
+    def __init__(self, properties):
+        self.sent = self.acknowledged = 0
+        self.read, self.problems = set(), []
+        self.start(properties)
+
+    def start(self, properties):
+        self.properties = properties
+        self.producer = ClientThread(self.produce, self.problems)
+        self.consumer = ClientThread(self.consume, self.problems)
+
+    def stop(self):
+        self.producer.stop()
+        self.consumer.stop()
+
+    def produce(self, stopped):
+        producer = Producer(self.properties | {"enable.idempotence": True, "linger.ms": 5, "message.timeout.ms": 60_000})
 
         def delivered(error, message):
             if error:
@@ -107,37 +127,38 @@ class Load:
             else:
                 self.acknowledged += 1
 
-        while properties is self.properties and not self.stopped.is_set():
-            producer.produce("orders", b"%d" % len(self.sent), on_delivery=delivered)
-            self.sent.append(len(self.sent))
+        while not stopped.is_set():
+            producer.produce("orders", b"%d" % self.sent, on_delivery=delivered)
+            self.sent += 1
             producer.poll(0.005)
         assert producer.flush(60) == 0
 
-    acknowledged = 0
-
-    def consume(self, properties):
-        consumer = Consumer(properties | {"group.id": "billing", "auto.offset.reset": "earliest", "session.timeout.ms": 30_000})
+    def consume(self, stopped):
+        consumer = Consumer(self.properties | {"group.id": "billing", "auto.offset.reset": "earliest", "session.timeout.ms": 30_000})
         consumer.subscribe(["orders"])
-        while properties is self.properties and not self.stopped.is_set():
+        while not stopped.is_set():
             for message in consumer.consume(1000, timeout=0.2):
                 if message.error():
                     self.problems.append(message.error())
                 else:
-                    self.read.append(int(message.value()))
+                    self.read.add(int(message.value()))
         consumer.close()
 
-    def reconfigure(self, properties):
-        """Restarts the clients with new settings, and waits until they make progress."""
-        sent, read = len(self.sent), len(self.read)
-        self.properties = properties
-        until(lambda: self.problems or len(self.sent) > sent + 10 and len(self.read) > read + 10)
+    def wait_until_read(self, numbers):
+        until(lambda: self.problems or self.read.issuperset(numbers), description=f"the consumer reads {numbers}")
         assert not self.problems, self.problems[:3]
 
-    def finish(self):
-        until(lambda: self.problems or set(self.read) >= set(range(self.acknowledged // 2)))
-        self.stopped.set()
-        for thread in self.threads:
-            thread.join(90)
+    def reconfigure(self, properties):
+        """Restarts the clients with new settings, and waits until the new consumer has read from the new producer."""
+        self.stop()
+        first = self.sent
+        self.start(properties)
+        self.wait_until_read(range(first, first + 10))
+
+    def drain(self):
+        """Stops the producer, and waits until the consumer has read every record. Until then, one partition may lag behind another."""
+        self.producer.stop()
+        self.wait_until_read(range(self.sent))
 
 
 @pytest.fixture
@@ -179,11 +200,12 @@ def test_plaintext_cluster_migrates_to_tls_sasl_and_acls_under_load(secured):
             martlet user create shop2""").strip()
         load.reconfigure(sasl | {"sasl.username": "shop2", "sasl.password": second})
         secured.run("martlet user delete shop; martlet cluster health --wait 1m")
+        load.drain()
     finally:
-        load.finish()
+        load.stop()
     assert not load.problems, load.problems[:3]
-    assert load.acknowledged == len(load.sent)
-    assert not set(range(max(load.read) + 1)) - set(load.read)
+    assert load.acknowledged == load.sent
+    assert load.read == set(range(load.sent))
     # Clients without an ACL, SASL credentials or a certificate are rejected.
     shop = AdminClient(load.properties)
     with pytest.raises(KafkaException, match="TOPIC_AUTHORIZATION_FAILED"):
