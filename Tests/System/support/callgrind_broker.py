@@ -76,10 +76,12 @@ class CallgrindBroker(Broker):
         subprocess.run(["gcc", "-O1", "-fno-builtin", "-shared", "-fPIC", "-o", library, source], check=True)
         self.control, remote = socket.socketpair(type=socket.SOCK_SEQPACKET)
         self.control.settimeout(TIMEOUT)
+        # Under SCHED_BATCH, a woken thread does not preempt its waker. On a busy machine, the event loop would otherwise run
+        # between two messages from a pool thread, and the additional iterations would add up to a tenth to a request's cost.
         with remote:
             self.process = subprocess.Popen(
-                ["valgrind", "--tool=callgrind", "--vgdb=no", "--instr-atstart=no", f"--log-file={self.valgrind_log}",
-                 f"--callgrind-out-file={self.profile}", *self.options, program, "broker",
+                ["chrt", "--batch", "0", "valgrind", "--tool=callgrind", "--vgdb=no", "--instr-atstart=no",
+                 f"--log-file={self.valgrind_log}", f"--callgrind-out-file={self.profile}", *self.options, program, "broker",
                  "--set", f"listeners=PLAINTEXT://{self.address}", "--set", f"log.dirs={self.directory}",
                  *(word for setting in self.settings for word in ("--set", setting))],
                 stderr=open(self.log, "ab"), pass_fds=[remote.fileno()],
