@@ -94,8 +94,10 @@ package struct Deque<Element>: RandomAccessCollection, MutableCollection, Expres
 
     @inlinable
     mutating func resize(to capacity: Int) {
-        var resized = [Element?](repeating: nil, count: capacity)
-        for index in 0..<length { resized[index] = slots[slot(at: index)].take() }
+        // `Array(repeating:count:)` looks up its storage type at run time, which costs more than the allocation.
+        var resized: [Element?] = []
+        resized.reserveCapacity(capacity)
+        for index in 0..<capacity { resized.append(index < length ? slots[slot(at: index)].take() : nil) }
         slots = resized
         head = 0
     }

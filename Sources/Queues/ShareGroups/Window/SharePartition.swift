@@ -41,7 +41,8 @@ package struct SharePartition: Sendable {
     /// Whether the start offset has been stored. Delivery waits for this, because a later leader could otherwise choose
     /// a higher start offset and skip incomplete records.
     package internal(set) var hasStoredStart = false
-    package var isWriting: Bool { writeSettings != nil }
+    /// Read after every append. `!= nil` would copy the settings, and the caller would copy this whole value.
+    package var isWriting: Bool { if case .some = writeSettings { true } else { false } }
     /// The settings when the in-flight write began. They determine what it stores, even if they have changed since.
     var writeSettings: ShareSettings?
     /// The offset at which the next write continues, if the last one could not include all changes.
