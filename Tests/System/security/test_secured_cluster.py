@@ -134,7 +134,8 @@ class Load:
         assert producer.flush(60) == 0
 
     def consume(self, stopped):
-        consumer = Consumer(self.properties | {"group.id": "billing", "auto.offset.reset": "earliest", "session.timeout.ms": 30_000})
+        consumer = Consumer(self.properties | {
+            "group.id": "billing", "auto.offset.reset": "earliest", "session.timeout.ms": 30_000})
         consumer.subscribe(["orders"])
         while not stopped.is_set():
             for message in consumer.consume(1000, timeout=0.2):
@@ -156,7 +157,7 @@ class Load:
         self.wait_until_read(range(first, first + 10))
 
     def drain(self):
-        """Stops the producer, and waits until the consumer has read every record. Until then, one partition may lag behind another."""
+        """Stops the producer, and waits for every record. Until then, the consumer may be ahead in one partition."""
         self.producer.stop()
         self.wait_until_read(range(self.sent))
 
