@@ -77,6 +77,8 @@ final class QueueLog {
     var start: Int64 { replica.log.startOffset.rawValue }
     /// The last stable offset, at which a stream ends.
     var end: Int64 { max(replica.lastStableOffset.rawValue, earlyDeliveryEnd) }
+    /// `end`, or beyond it while a new leader does not know yet how much an earlier leader has confirmed.
+    var possiblyConfirmedEnd: Int64 { max(end, replica.leader?.epochStart.rawValue ?? 0) }
     /// Whether the leader epoch has changed or the replica was replaced.
     var hasEnded: Bool { replica.leaderEpoch != epoch || engine.context.view.topic(queue.id)?.replicas[0] !== replica }
 

@@ -101,8 +101,7 @@ final class StreamLeader: QueueLeader {
     private func resolveStartOffset(
         _ start: StreamStart, for broker: AttachedBroker, completion: @escaping (Int64) -> Void
     ) {
-        // A new leader may not know yet how much is committed.
-        let end = max(log.end, log.start, log.replica.leader?.epochStart.rawValue ?? 0)
+        let end = max(log.possiblyConfirmedEnd, log.start)
         let partitionLog = log.replica.log
         let limit = Offset(end)
         switch start {

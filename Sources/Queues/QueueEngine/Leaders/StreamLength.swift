@@ -48,12 +48,12 @@ final class StreamLength {
         scannedEnd = hasGaps ? 0 : end
     }
 
-    /// Can be too high while the log is being scanned.
+    /// Can be too high while the log is being scanned, and while a new leader has not committed its inherited records.
     func count() -> Int {
         let start = log.start
         removeBlocks(below: start)
         scan()
-        return max(0, Int(log.end - start) - gapCount)
+        return max(0, Int(log.possiblyConfirmedEnd - start) - gapCount)
     }
 
     func close() { isClosed = true }

@@ -52,7 +52,7 @@ package protocol QueueStore: AnyObject {
     var end: Int64 { get }
     /// An upper bound on the confirmed messages beyond `end`, which the store has not been able to read yet.
     var unscannedCount: Int { get }
-    /// Whether the store is reading those messages. It wakes the queue when it has finished.
+    /// Whether the store will soon reach those messages. It then wakes the queue.
     var isCatchingUp: Bool { get }
     /// The number of messages in open transactions.
     var withheldCount: Int { get }

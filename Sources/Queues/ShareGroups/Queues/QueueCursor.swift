@@ -95,7 +95,8 @@ package final class QueueCursor {
     package var readyCount: Int { partition.readyCount }
     /// The number of records in open transactions.
     package var withheldCount: Int { partition.window.counts.withheld }
-    /// Whether `end` is behind the high watermark until the log has been read, which ends with `onChange`.
+    /// Whether `end` may be behind confirmed messages until the log has been read, or a new leader's followers have
+    /// fetched. This ends with `onChange`.
     package var isCatchingUp: Bool { partition.transactions?.isCatchingUp ?? false }
     /// An upper bound on the confirmed messages beyond `end`, as of the last `refresh`.
     package var unscannedCount: Int { partition.transactions?.unscannedCount ?? 0 }

@@ -33,6 +33,9 @@ final class WithheldTransactions {
 
     /// Owns this object. Pending callbacks capture it strongly.
     private unowned let partition: SharePartitionLeader
+    /// The log end offset when this broker became the leader. An earlier leader may have confirmed every record below
+    /// it, although the high watermark does not show that until the followers have fetched.
+    private let epochStart: Offset
     /// The end of the queue. It changes only in `advance`, so that a dispatch sees one consistent length.
     private(set) var end = Offset.zero
     /// The high watermark that the last step has started from.
@@ -45,14 +48,26 @@ final class WithheldTransactions {
     /// The first offset of the transactions that have committed since the cursor last took this value.
     var firstCommitted: Int64?
 
-    init(_ partition: SharePartitionLeader) { self.partition = partition }
+    init(_ partition: SharePartitionLeader) {
+        self.partition = partition
+        // A replica that has stopped leading is about to be unloaded.
+        epochStart = partition.replica.leader?.epochStart ?? partition.replica.log.endOffset
+    }
 
     var isEmpty: Bool { entries.isEmpty }
-    /// Whether `end` is behind the high watermark until the thread pool has read the log.
-    var isCatchingUp: Bool { step == .onPool }
-    /// The committed offsets beyond `end` that `advance` could not pass.
+    /// Whether `end` may be behind confirmed records, and will soon reach them.
+    var isCatchingUp: Bool {
+        switch step {
+        case .onPool: true
+        // Below `min.insync.replicas`, the high watermark can stand still for as long as the brokers are down.
+        case .idle: scannedWatermark < epochStart && partition.replica.leader?.hasEnoughInSync == true
+        case .failed: false
+        }
+    }
+    /// The offsets beyond `end` that may be confirmed, but that `advance` could not pass.
     var unscannedCount: Int {
-        step == .idle && end >= scannedWatermark ? 0 : Int(max(0, partition.replica.highWatermark - end))
+        let committed = step == .idle && end >= scannedWatermark ? end : partition.replica.highWatermark
+        return Int(max(0, max(committed, epochStart) - end))
     }
     /// The open transactions, oldest first, with the time at which this leader began to withhold their records.
     var open: [(producerId: Int64, since: Instant)] {

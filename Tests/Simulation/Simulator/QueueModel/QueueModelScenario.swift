@@ -301,13 +301,17 @@ package final class QueueModelScenario {
     private func inject(_ fault: QueuePlan.Fault) {
         let topic = simulator.pick(plan.queues.map(\.topic) + ["__transaction_state", "__share_group_state"])
         let victim = cluster.leader(of: topic) ?? anyBroker
-        // A commit is most likely to be interrupted just after an append.
-        let log = victim.broker?.replicas.view.topic(topic)?.replicas[0]?.log
-        let end = log?.endOffset
-        _ = simulator.run(seconds: 2) { log?.endOffset != end }
+        // A commit is most likely to be interrupted just after an append, and the followers know least about the high
+        // watermark just after it has advanced.
+        let replica = victim.broker?.replicas.view.topic(topic)?.replicas[0]
+        let position = { self.plan.hasSlowFollower ? replica?.highWatermark : replica?.log.endOffset }
+        let before = position()
+        _ = simulator.run(seconds: 2) { position() != before }
+        if plan.hasSlowFollower { simulator.pass(upToMicroseconds: 5000) }
         let period = Period(from: simulator.now)
         history.faults.append(period)
         simulator.addTrace("FAULT \(fault) of \(victim.name), which leads \(topic)")
+        let delayEnd = simulator.now + (plan.hasSlowFollower ? delayFollower(of: victim) : 0)
         switch fault {
         case .leaderMove:
             _ = cluster.moveLeader(of: topic, to: simulator.pick(cluster.brokers.filter { $0 !== victim }))
@@ -317,8 +321,34 @@ package final class QueueModelScenario {
             victim.start()
         case .stall: cluster.stall(victim)
         }
+        if simulator.now < delayEnd {
+            simulator.pass(seconds: (delayEnd - simulator.now) / QueueModelScenario.second + 1)
+        }
         if !cluster.recover() { history.recordViolation("the cluster does not recover from \(fault)") }
         // A new leader waits up to five seconds for the other brokers.
         period.end = simulator.now + 6 * QueueModelScenario.second
+    }
+
+    /// Stalls another broker or cuts it off from the third, without fencing it, and inspects the queues meanwhile.
+    /// Returns the duration in nanoseconds.
+    private func delayFollower(of leader: Machine) -> Int64 {
+        let others = cluster.brokers.filter { $0 !== leader }
+        let follower = simulator.pick(others)
+        let isStalled = simulator.chance(30)
+        let duration = simulator.delay(upTo: isStalled ? 2_000_000 : 15_000_000)
+        simulator.addTrace("\(isStalled ? "STALL" : "SEPARATE") \(follower.name) for \(duration / 1_000_000) ms")
+        if isStalled {
+            follower.lifetime.stalledUntil = simulator.now + duration
+        } else {
+            cluster.separate(follower, from: others, for: duration)
+        }
+        for queue in history.queues {
+            simulator.after(simulator.delay(upTo: 1_000_000)) { [self] in
+                amqp.count(queue)
+                if queue.plan.hasJmsClients { jms.browse(queue, prefetch: 1000) }
+                start(.delete, on: queue)
+            }
+        }
+        return duration
     }
 }

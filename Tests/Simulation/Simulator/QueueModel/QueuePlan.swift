@@ -94,6 +94,8 @@ struct QueuePlan {
     let readBackChance: Int
     /// Whether disk reads and syncs can take longer than a client's round trip.
     let hasSlowPool: Bool
+    /// Whether another broker falls behind during each fault, which delays a new leader's high watermark.
+    let hasSlowFollower: Bool
     private(set) var settings = [
         "errors.deadletterqueue.auto.create.topics.enable": "true",
         "transaction.abort.timed.out.transaction.cleanup.interval.ms": "2000",
@@ -127,6 +129,12 @@ struct QueuePlan {
         stompChance = simulator.pick([0, 30, 70])
         readBackChance = simulator.pick([0, 30, 100])
         hasSlowPool = simulator.chance(30)
+        hasSlowFollower = simulator.chance(40)
+        // As in a larger cluster, a queue's stored state need not depend on all of the queue's followers.
+        if hasSlowFollower, simulator.chance(70) {
+            settings["share.coordinator.state.topic.replication.factor"] = "2"
+            settings["share.coordinator.state.topic.min.isr"] = "1"
+        }
     }
 
     var hasStompClients: Bool { stompChance > 0 }

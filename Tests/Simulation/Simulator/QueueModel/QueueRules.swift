@@ -10,7 +10,7 @@
 // - Q7: A message group has one consumer at a time.
 // - Q8: Every request is answered.
 //
-// During a fault, only Q1, Q5, Q8 and the part of Q2 about browsers apply.
+// During a fault, only Q1, Q5, Q8 and the parts of Q2 about browsers and counts apply.
 
 struct QueueRules {
     private static let latency = QueueHistory.latency
@@ -76,6 +76,27 @@ struct QueueRules {
         guard let readyAt = message.readyAt, let first = message.deliveries.first else { return nil }
         let start = max(readyAt, endOfDoubt(before: first.receivedAt))
         return start <= first.earliest ? start...first.earliest : nil
+    }
+
+    /// Whether the message enters the queue after its confirmation, and a fault may have held that up.
+    private func mayEnterLate(_ message: ModelMessage, readyAt: Int64) -> Bool {
+        let entersLater = message.delay > 0 || message.source == .kafkaTransaction
+        return entersLater && history.faults.contains { $0.overlaps(message.sentAt...readyAt) }
+    }
+
+    /// Whether the leader may have delivered the message by `end`. During a fault, it can deliver to a consumer that has
+    /// ended.
+    private func mayBeAcquired(_ message: ModelMessage, by end: Int64) -> Bool {
+        let times = message.sentAt...max(message.sentAt, end)
+        let start = history.faults.filter { $0.overlaps(times) }.reduce(message.sentAt) { min($0, $1.start) }
+        return queue.consumers.contains { $0.period.overlaps(start - latency...times.upperBound) }
+    }
+
+    /// Whether no consumer can have had a message that was delivered after `period`, whatever faults there were.
+    private func isUntouched(_ message: ModelMessage, during period: Period) -> Bool {
+        guard let readyAt = message.readyAt, !message.deliveries.isEmpty else { return false }
+        return readyAt <= period.start && !mayEnterLate(message, readyAt: readyAt)
+            && !mayBeAcquired(message, by: period.end)
     }
 
     /// The messages of an open transaction take room too.
@@ -193,9 +214,8 @@ struct QueueRules {
         // Unacked messages and pending dead letters do not count, so the message must have been ready.
         let mayBeDropped =
             message.effectiveTtl != nil || queue.limits.contains { $0.limits.length ?? $0.limits.bytes != nil }
-        let times = message.sentAt...min(period.end, history.now)
-        return mayBeDropped || history.faults.contains { $0.overlaps(times) }
-            || queue.consumers.contains { $0.period.overlaps(times.lowerBound - latency...times.upperBound) }
+        return mayBeDropped || mayEnterLate(message, readyAt: readyAt)
+            || mayBeAcquired(message, by: min(period.end, history.now))
     }
 
     private func checkRefusal(of message: ModelMessage, among backlog: Backlog) {
@@ -230,9 +250,7 @@ struct QueueRules {
     /// Browsers also show unacked messages, so lost deliveries raise no doubt.
     private func checkBrowses(for message: ModelMessage) {
         guard let readyAt = message.readyAt, let first = message.deliveries.first else { return }
-        // These enter the queue after their confirmation, and a fault can hold that up.
-        let entersLater = message.delay > 0 || message.source == .kafkaTransaction
-        guard !entersLater || !history.faults.contains(where: { $0.overlaps(message.sentAt...readyAt) }) else { return }
+        guard !mayEnterLate(message, readyAt: readyAt) else { return }
         // A browser skips an expired message, which a waiting consumer may still receive.
         let expiry = message.effectiveTtl.map { message.sentAt + Int64($0 - 1) * 1_000_000 } ?? .max
         for (names, period) in queue.browses where readyAt <= period.start && period.end <= first.earliest {
@@ -245,7 +263,9 @@ struct QueueRules {
 
     private func checkCounts(against ready: [ClosedRange<Int64>]) {
         for (count, period) in queue.counts {
-            let least = ready.count { $0.contains(period.start) && $0.contains(period.end) }
+            let least = max(
+                ready.count { $0.contains(period.start) && $0.contains(period.end) },
+                queue.messages.count { isUntouched($0, during: period) })
             expect(count >= least, "Q2", "\(count) messages are reported while at least \(least) are ready")
             // A consumer may suspend the limit for three seconds after a message has arrived.
             let times = period.start - 5 * latency...period.end
