@@ -185,3 +185,15 @@ def test_health_names_a_transaction_that_withholds_messages_for_a_minute(amqp):
     assert "queue.jobs" in warning and "transaction of producer" in warning
     transaction.abort_transaction(60)
     until(lambda: not warnings())
+
+
+def test_a_deletion_with_if_empty_spares_a_stream_message_behind_an_open_transaction(amqp):
+    channel = connect(amqp).channel()
+    channel.confirm_delivery()
+    channel.queue_declare("jobs", durable=True, arguments={"x-queue-type": "stream"})
+    transaction = withhold(amqp, "open")
+    publish(channel, "jobs", "behind")
+    with pytest.raises(ChannelClosedByBroker, match="not empty"):
+        connect(amqp).channel().queue_delete("jobs", if_empty=True)
+    transaction.abort_transaction(60)
+    until(lambda: count(channel, "jobs") == 1)

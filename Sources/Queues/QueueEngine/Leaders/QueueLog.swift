@@ -77,8 +77,9 @@ final class QueueLog {
     var start: Int64 { replica.log.startOffset.rawValue }
     /// The last stable offset, at which a stream ends.
     var end: Int64 { max(replica.lastStableOffset.rawValue, earlyDeliveryEnd) }
-    /// `end`, or beyond it while a new leader does not know yet how much an earlier leader has confirmed.
-    var possiblyConfirmedEnd: Int64 { max(end, replica.leader?.epochStart.rawValue ?? 0) }
+    /// The log end offset when this broker became the leader. An earlier leader may have confirmed every record below
+    /// it, although the high watermark does not show that until the followers have fetched.
+    var epochStart: Int64 { replica.leader?.epochStart.rawValue ?? 0 }
     /// Whether the leader epoch has changed or the replica was replaced.
     var hasEnded: Bool { replica.leaderEpoch != epoch || engine.context.view.topic(queue.id)?.replicas[0] !== replica }
 

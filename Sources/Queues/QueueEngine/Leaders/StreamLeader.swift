@@ -101,7 +101,7 @@ final class StreamLeader: QueueLeader {
     private func resolveStartOffset(
         _ start: StreamStart, for broker: AttachedBroker, completion: @escaping (Int64) -> Void
     ) {
-        let end = max(log.possiblyConfirmedEnd, log.start)
+        let end = max(log.end, log.start, log.epochStart)
         let partitionLog = log.replica.log
         let limit = Offset(end)
         switch start {

@@ -48,12 +48,14 @@ final class StreamLength {
         scannedEnd = hasGaps ? 0 : end
     }
 
-    /// Can be too high while the log is being scanned, and while a new leader has not committed its inherited records.
+    /// Includes every confirmed message, because a deletion with if-empty relies on it. Can be too high while the log
+    /// is being scanned, a transaction is open, or a new leader waits for its followers.
     func count() -> Int {
         let start = log.start
         removeBlocks(below: start)
         scan()
-        return max(0, Int(log.possiblyConfirmedEnd - start) - gapCount)
+        let end = max(log.end, log.replica.highWatermark.rawValue, log.epochStart)
+        return max(0, Int(end - start) - gapCount)
     }
 
     func close() { isClosed = true }
