@@ -46,6 +46,10 @@ import Testing
         Self.expectNoViolations(try Self.scenario("queue-model"), seeds: [7_410_635_072])
     }
 
+    @Test func `a browser sees the confirmed messages of the previous leader`() throws {
+        Self.expectNoViolations(try Self.scenario("queue-model"), seeds: [143])
+    }
+
     @Test(arguments: TestLevel.seeds(standard: 1, full: 10, from: 0))
     func `the share group scenario exercises offset resets`(block: UInt64) {
         let seeds = block * 40 + 1...block * 40 + 40
